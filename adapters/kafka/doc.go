@@ -88,8 +88,8 @@
 //
 // Receive hands out as many messages as it was asked for. franz-go fetches ahead
 // (kgo.FetchMaxBytes and kgo.FetchMaxPartitionBytes bound it), and up to 4,096
-// records, or as many as were asked for, wait here while it fetches more; that
-// costs memory, and no attempt.
+// records, or as many as were asked for, wait here behind the rest of those before
+// while it fetches more; that costs memory, and no attempt.
 //
 // # Share groups
 //

@@ -130,6 +130,20 @@ func (r *groupReceiver) signal() {
 	}
 }
 
+// beginPoll begins a poll for a Receive of limit, unless one is under way or has
+// left an error to tell, or too many records wait. r.mu is held.
+func (r *groupReceiver) beginPoll(limit int) {
+	if r.polling || r.pollErr != nil || r.closing || r.waiting >= maxWaiting {
+		return
+	}
+	r.polling = true
+	select {
+	case <-r.idle:
+	default:
+	}
+	go r.poll(max(limit, minPoll))
+}
+
 // poll fetches up to n records and notes them. It runs beside Receive, for
 // franz-go makes a poll wait for a rebalance that is under way, whatever the
 // context says.
@@ -176,7 +190,7 @@ func (r *groupReceiver) note(fetches kgo.Fetches) error {
 					failed = r.stray(failed, part)
 					continue
 				}
-				part.grow(len(p.Records))
+				part.queue.grow(len(p.Records))
 				if part.first < 0 {
 					part.first = p.Records[0].Offset
 				}
@@ -184,7 +198,7 @@ func (r *groupReceiver) note(fetches kgo.Fetches) error {
 					e := &slab[0]
 					slab = slab[1:]
 					e.rec, e.part = rec, part
-					part.queue = append(part.queue, e)
+					part.queue.push(e)
 					r.ready.push(e)
 				}
 			}
@@ -233,6 +247,11 @@ func (r *groupReceiver) Receive(ctx context.Context, limit int, out *driver.Batc
 		due := r.promote(time.Now())
 		r.handOut(limit, out)
 		if out.Len() > 0 {
+			// What is fetched already is taken over while the caller works, so that
+			// the next batch, and its commit, isn't just the rest of a fetch.
+			if r.ready.len() < limit && r.cl.BufferedFetchRecords() > 0 {
+				r.beginPoll(limit)
+			}
 			r.mu.Unlock()
 			return nil
 		}
@@ -249,14 +268,7 @@ func (r *groupReceiver) Receive(ctx context.Context, limit int, out *driver.Batc
 			r.mu.Unlock()
 			return context.Cause(ctx)
 		}
-		if !r.polling && r.waiting < maxWaiting {
-			r.polling = true
-			select {
-			case <-r.idle:
-			default:
-			}
-			go r.poll(max(limit, minPoll))
-		}
+		r.beginPoll(limit)
 		r.mu.Unlock()
 		if !r.await(ctx, due) {
 			return context.Cause(ctx)

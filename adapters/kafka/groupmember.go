@@ -171,5 +171,5 @@ func (r *groupReceiver) end(p *part) {
 	p.ended = true
 	p.epoch.End()
 	r.waiting -= p.waiting
-	p.queue, p.lines, p.waiting = nil, nil, 0 // entries elsewhere see that the part has ended
+	p.queue, p.lines, p.waiting = fifo{}, nil, 0 // entries elsewhere see that the part has ended
 }

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"container/heap"
+	"slices"
 	"strconv"
 	"time"
 
@@ -23,8 +24,7 @@ type part struct {
 	// queue has all polled records that the commit hasn't passed, in order of
 	// their offsets. The offsets have gaps: compaction, transaction markers,
 	// aborted transactions. So what may be committed follows from what came.
-	queue     []*entry
-	room      []*entry        // what queue was cut from, empty
+	queue     fifo
 	watermark kgo.EpochOffset // the next offset, were all settled ones committed; Offset -1: none
 	committed int64           // the next offset as the broker has it; -1: none of this epoch
 	first     int64           // the first offset that was polled; -1: none
@@ -58,30 +58,15 @@ func newPart(id int32) *part {
 
 func partName(id int32) string { return strconv.Itoa(int(id)) }
 
-// grow makes room for n more entries, over what has been passed.
-func (p *part) grow(n int) {
-	if cap(p.queue)-len(p.queue) >= n {
-		return
-	}
-	if len(p.queue) > 0 || cap(p.room) < n {
-		p.room = make([]*entry, 0, 2*(len(p.queue)+n))
-	}
-	p.queue = append(p.room, p.queue...) // what it has passed of room is cleared
-}
-
 // advance moves the watermark over all that is done.
 func (p *part) advance() {
-	i := 0
-	for i < len(p.queue) && p.queue[i].settled {
-		i++
+	var last *entry
+	for p.queue.len() > 0 && p.queue.all()[0].settled {
+		last, _ = p.queue.pop()
 	}
-	if i == 0 {
-		return
+	if last != nil {
+		p.watermark = kgo.EpochOffset{Epoch: last.rec.LeaderEpoch, Offset: last.rec.Offset + 1}
 	}
-	last := p.queue[i-1].rec
-	p.watermark = kgo.EpochOffset{Epoch: last.LeaderEpoch, Offset: last.Offset + 1}
-	clear(p.queue[:i])
-	p.queue = p.queue[i:]
 }
 
 // handOut moves records from the queues to the caller. r.mu is held.
@@ -261,21 +246,23 @@ type fifo struct {
 
 func (f *fifo) len() int { return len(f.list) - f.head }
 
+// grow makes room for n more entries, over those that were popped if they are most.
 func (f *fifo) grow(n int) {
-	if f.head == len(f.list) {
-		f.head, f.list = 0, f.list[:0]
+	if f.head >= f.len() {
+		f.head, f.list = 0, slices.Delete(f.list, 0, f.head)
 	}
-	if cap(f.list)-len(f.list) < n {
-		list := make([]*entry, f.len(), 2*(f.len()+n))
-		copy(list, f.list[f.head:])
-		f.head, f.list = 0, list
-	}
+	f.list = slices.Grow(f.list, n)
 }
 
 func (f *fifo) push(e *entry) {
-	f.grow(1)
+	if len(f.list) == cap(f.list) {
+		f.grow(1)
+	}
 	f.list = append(f.list, e)
 }
+
+// all returns the entries, the next one first; good until the next change.
+func (f *fifo) all() []*entry { return f.list[f.head:] }
 
 func (f *fifo) pop() (*entry, bool) {
 	if f.head == len(f.list) {

@@ -135,7 +135,7 @@ func (x *transaction) offsets(g *groupReceiver, in *inputs) (map[*part]kgo.Epoch
 	}
 	to := make(map[*part]kgo.EpochOffset, len(mine))
 	for p, n := range mine {
-		for _, e := range p.queue {
+		for _, e := range p.queue.all() {
 			if !e.settled && e.txn != x {
 				break
 			}
