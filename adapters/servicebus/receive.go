@@ -43,9 +43,10 @@ type receiver struct {
 	rtt      time.Duration
 
 	// Of the one caller of Receive, or of Close after it.
-	box    *inbox      // nil: no session is held
-	parked []*inbox    // sessions with deliveries in hand and no new messages
-	idle   *time.Timer // runs tidy
+	blindUntil time.Time   // no session is looked into before
+	box        *inbox      // nil: no session is held
+	parked     []*inbox    // sessions with deliveries in hand and no new messages
+	idle       *time.Timer // runs tidy
 
 	accepting *acceptance // a session that is waited for, or nil
 	down      bool        // the link may have to be made again

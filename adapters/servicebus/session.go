@@ -306,6 +306,18 @@ func (b *inbox) lockEnd() time.Time {
 	return b.until
 }
 
+// inSession makes a request about a session. Where its link is lost the SDK takes the
+// session anew and asks again, in silence; what was delivered under the old lock has
+// gone back by then, so the session counts as lost, whatever the answer.
+func (r *receiver) inSession(ctx context.Context, b *inbox, request func(context.Context) error) error {
+	at, err := seen(ctx, r.life, request)
+	if at&(sleeping|opening) != 0 {
+		b.epoch.End()
+		return errSessionLost
+	}
+	return err
+}
+
 // renew renews the lock of a session, for all its deliveries. If that fails for
 // another reason than the context the session is lost.
 func (r *receiver) renew(ctx context.Context, b *inbox) error {
@@ -315,7 +327,7 @@ func (r *receiver) renew(ctx context.Context, b *inbox) error {
 		return errSessionLost
 	}
 	asked := r.c.Now()
-	err := within(ctx, r.life, func(ctx context.Context) error { return b.session.RenewSessionLock(ctx, nil) })
+	err := r.inSession(ctx, b, func(ctx context.Context) error { return b.session.RenewSessionLock(ctx, nil) })
 	if err != nil {
 		if ctx.Err() == nil {
 			b.epoch.End()

@@ -3,6 +3,7 @@ package servicebus
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -39,6 +40,10 @@ const (
 	// backWait bounds how long a message that was given back takes to come again,
 	// if it isn't dead-lettered, where later ones wait for it. It takes a round trip.
 	backWait = 250 * time.Millisecond
+
+	// blindFor is how long messages are taken one by one after a look has cost a
+	// session its link: the same look may do it again, and nothing would ever come.
+	blindFor = time.Minute
 )
 
 // begin starts a pull for n messages, which ends with life.
@@ -74,11 +79,14 @@ func (r *receiver) take(ctx context.Context, b *inbox, most int, limit time.Dura
 	}
 	soon := time.Since(begun) < r.soon()
 	r.reorder(ctx, b)
-	if soon && len(st.rest) < most && st.done == nil && !st.gone {
+	if soon && len(st.rest) < most && st.done == nil && !st.gone && !begun.Before(r.blindUntil) {
 		if n := r.look(ctx, b, min(most-len(st.rest), maxCredits)); n > 0 {
 			r.begin(b, n)
 			_, _ = r.await(ctx, b, n, restWait)
 		}
+	}
+	if b.epoch.Ended() {
+		return nil, true, errSessionLost
 	}
 	n := min(most, len(st.rest))
 	ms, st.rest = st.rest[:n:n], st.rest[n:]
@@ -145,10 +153,13 @@ func (r *receiver) look(ctx context.Context, b *inbox, most int) (n int) {
 	var peeked []*azservicebus.ReceivedMessage
 	from := b.stand.top + 1
 	begun := time.Now()
-	err := within(ctx, r.life, func(ctx context.Context) (err error) {
+	err := r.inSession(ctx, b, func(ctx context.Context) (err error) {
 		peeked, err = b.session.PeekMessages(ctx, most, &azservicebus.PeekMessagesOptions{FromSequenceNumber: &from})
 		return err
 	})
+	if errors.Is(err, errSessionLost) {
+		r.blindUntil = time.Now().Add(blindFor)
+	}
 	if err != nil {
 		return 0 // the next pull will say why
 	}

@@ -2,6 +2,7 @@ package servicebus
 
 import (
 	"bytes"
+	"math"
 	"time"
 
 	"github.com/onceline/onceline/localstack/fault"
@@ -175,9 +176,15 @@ func (l *link) openReceiver(address string, now time.Time) {
 func (l *link) accept(props amqp.Map) {
 	a := l.attach
 	a.Role, a.ResponseProperty = !a.Role, props
-	a.MaxMessageSize = uint64(l.ch.c.s.maxSize)
-	if l.target != nil {
+	switch {
+	case l.target != nil:
 		a.MaxMessageSize = uint64(l.target.maxSize())
+	case l.receives:
+		a.MaxMessageSize = uint64(l.ch.c.s.maxSize)
+	default:
+		// What goes out is more than what came in: annotations, or an answer around
+		// several messages. Clients close a link that exceeds what it has announced.
+		a.MaxMessageSize = math.MaxInt32
 	}
 	if l.muted {
 		return
