@@ -170,12 +170,24 @@ func (c *conn) Ensure(ctx context.Context, e broker.Entity) error {
 		}
 	}
 	if s.topic == "" {
-		return c.ensureQueue(ctx, e)
+		err := c.ensureQueue(ctx, e)
+		if errors.Is(err, errIsTopic) && onlySends(e) {
+			return c.ensureTopic(ctx, e)
+		}
+		return err
 	}
 	if err := c.ensureTopic(ctx, e); err != nil {
 		return err
 	}
 	return c.ensureSubscription(ctx, e, s)
+}
+
+var errIsTopic = errors.New("it is a topic, wished a queue")
+
+// onlySends reports whether e wishes nothing of deliveries, so that a topic does as well
+// as a queue.
+func onlySends(e broker.Entity) bool {
+	return e.Subscription == "" && e.Lease == 0 && e.MaxDeliveries == 0 && e.DeadLetter == "" && !e.Ordered
 }
 
 func checkEntity(e broker.Entity) (source, error) {
@@ -226,7 +238,7 @@ func (c *conn) ensureQueue(ctx context.Context, e broker.Entity) error {
 	find := func() (*facts, error) {
 		f, err := c.topicFacts(ctx, e.Topic)
 		if f != nil && !f.queue {
-			return nil, broker.Errorf(broker.ErrConflict, nil, "ensure %s: it is a topic, wished a queue", e.Topic)
+			return nil, broker.Errorf(broker.ErrConflict, errIsTopic, "ensure %s", e.Topic)
 		}
 		return f, err
 	}
@@ -254,7 +266,7 @@ func (c *conn) ensureTopic(ctx context.Context, e broker.Entity) error {
 	find := func() (*facts, error) {
 		f, err := c.topicFacts(ctx, e.Topic)
 		if f != nil && f.queue {
-			return nil, broker.Errorf(broker.ErrConflict, nil, "ensure %s: it is a queue, wished a topic", e.Topic)
+			return nil, broker.Errorf(broker.ErrConflict, nil, "ensure %s: it is a queue, wished a topic: receive from the queue by its own name, or ensure a subscription before anything else", e.Topic)
 		}
 		return f, err
 	}

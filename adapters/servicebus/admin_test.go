@@ -222,3 +222,14 @@ func FuzzParseDuration(f *testing.F) {
 		}
 	})
 }
+
+// A producer knows of no subscription, and finds the topic that consumers have made.
+func TestEnsureOfAProducer(t *testing.T) {
+	t.Parallel()
+	c := start(t).dial(t)
+	ensure(t, c, broker.Entity{Topic: "t", Subscription: "t/s", Window: time.Minute})
+	ensure(t, c, broker.Entity{Topic: "t", Window: time.Minute})
+	for _, e := range []broker.Entity{{Topic: "t", Window: time.Hour}, {Topic: "t", Subscription: "t"}} {
+		wantErr(t, c.Ensure(t.Context(), e), broker.ErrConflict)
+	}
+}

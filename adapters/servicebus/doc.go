@@ -16,7 +16,8 @@
 // has slashes); with /$deadletterqueue behind it, it is its dead letters.
 //
 // Ensure makes a queue where Entity.Subscription is empty or the topic itself, and
-// a topic with a subscription where it is TOPIC/SUBSCRIPTION. Both get duplicate
+// a topic with a subscription where it is TOPIC/SUBSCRIPTION. For a producer, who
+// names no subscription, a topic that is there already does as well. Both get duplicate
 // detection unless [WithoutDuplicateDetection] is set: it can't be switched later
 // (SB-F-02). Ordered makes a queue or subscription with sessions. DeadLetter is a
 // queue, made along with the rest (with sessions where the source has them, for the
