@@ -178,7 +178,7 @@ func Open(ctx context.Context, rawURL string) (Conn, error) {
 	u, err := parseURL(rawURL)
 	if err != nil {
 		// The cause would print the URL and what is secret in it.
-		return nil, fmt.Errorf("open: %w: not a URL", ErrInvalid)
+		return nil, fmt.Errorf("open: %w: not a URL (/ ? # and %% in a password or key must be percent-encoded)", ErrInvalid)
 	}
 	openers.RLock()
 	open := openers.m[u.Scheme]

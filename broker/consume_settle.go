@@ -109,7 +109,7 @@ func (s *settler) take() (next time.Time, over bool) {
 func (s *settler) settle() {
 	s.calls = s.calls[:0]
 	for _, t := range s.batch {
-		s.calls = append(s.calls, Settlement{Delivery: t.d, Action: t.action, Delay: t.delay, Reason: t.reason})
+		s.calls = append(s.calls, Settlement{Delivery: t.d, Action: t.action, Delay: min(t.delay, MaxDelay), Reason: t.reason})
 	}
 	s.send(min(len(s.pending), len(s.batch)+8))
 	s.mu.Lock()

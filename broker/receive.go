@@ -141,12 +141,17 @@ func (a Action) String() string {
 	return fmt.Sprintf("Action(%d)", uint8(a))
 }
 
+// MaxDelay is the longest delay of a Nack or an Extend. A longer one is ErrInvalid and
+// leaves the delivery as it was: brokers add it to a clock, and a sum that overflows
+// is due at once. Most admit far less, as their adapters say.
+const MaxDelay = 365 * 24 * time.Hour
+
 // Settlement is one action on one delivery. Settle fills Outcome in place.
 type Settlement struct {
 	Delivery *Delivery
 	Action   Action
 	Delay    time.Duration // Nack: until redelivery; Extend: the new lease, zero for the subscription's own
-	Reason   string        // DeadLetter: why
+	Reason   string        // DeadLetter: why; cut to what the broker has room for
 	Outcome  Outcome
 }
 

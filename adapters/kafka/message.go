@@ -152,6 +152,9 @@ func millis(b []byte) (ms int64, ok bool) {
 	return ms, true
 }
 
+// maxReason bounds the reason of a dead letter in bytes.
+const maxReason = 1024
+
 // letter is the dead-letter copy of a delivered record: the same identity, so
 // that a second copy after a crash is recognised, and where it comes from.
 func letter(r *kgo.Record, reason, subscription string, attempts int) broker.Message {
@@ -166,7 +169,7 @@ func letter(r *kgo.Record, reason, subscription string, attempts int) broker.Mes
 		hs = append(hs, h)
 	}
 	m.Headers = append(hs,
-		broker.Header{Key: driver.HeaderReason, Value: reason},
+		broker.Header{Key: driver.HeaderReason, Value: driver.Shorten(reason, maxReason)},
 		broker.Header{Key: driver.HeaderSource, Value: subscription},
 		broker.Header{Key: driver.HeaderAttempts, Value: strconv.Itoa(attempts)})
 	return m

@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -72,6 +73,8 @@ func (r *shareReceiver) heartbeat() (time.Duration, error) {
 	resp, err := r.askCoordinator(ctx, req)
 	switch {
 	case err == nil:
+	case req.MemberEpoch == 0 && errors.Is(err, kerr.GroupIDNotFound): // who joins makes the group, if the name is free
+		return 0, fmt.Errorf("%s is a group of another type, and no share group: %w", r.group, err)
 	case errors.Is(err, kerr.UnknownMemberID), errors.Is(err, kerr.FencedMemberEpoch), errors.Is(err, kerr.GroupIDNotFound):
 		// Thrown out: what was held is somebody else's. Join again.
 		r.mu.Lock()

@@ -3,7 +3,6 @@ package memory
 import (
 	"context"
 	"errors"
-	"math"
 	"testing"
 	"time"
 
@@ -24,9 +23,9 @@ func TestNackDelay(t *testing.T) {
 	d := x.one(x.rcv)
 	x.want("after", d.ID, "a")
 	x.want("attempt", d.Attempt.Number, 2)
-	x.settled(d.Nack(t.Context(), math.MaxInt64))
+	x.settled(d.Nack(t.Context(), broker.MaxDelay))
 	x.clock.Advance(1000 * time.Hour)
-	x.want("for ever", x.stats().Delayed, 1)
+	x.want("the longest", x.stats().Delayed, 1)
 }
 
 func TestExtend(t *testing.T) {

@@ -142,7 +142,7 @@ func (r *receiver) copyOf(l *letter, to string) *natsgo.Msg {
 func short(reason string) string {
 	const most = maxReason / 3 // each byte may take three
 	if len(reason) > most && len(driver.Escape(reason)) > maxReason {
-		reason = strings.ToValidUTF8(reason[:most], "") + "..."
+		reason = driver.Shorten(reason, most)
 	}
 	return driver.Escape(reason)
 }
@@ -204,7 +204,7 @@ func termBody(reason string) []byte {
 		}
 		return c
 	}, strings.ToValidUTF8(reason, "?"))
-	return []byte("+TERM " + reason[:min(len(reason), maxReason)])
+	return []byte("+TERM " + driver.Shorten(reason, maxReason))
 }
 
 // moveOver moves messages that were delivered once more than the limit: the

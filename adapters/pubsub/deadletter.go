@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"strconv"
-	"strings"
 
 	pb "cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
 
@@ -90,7 +89,7 @@ func (r *receiver) letter(m *pb.ReceivedMessage, reason string, deliveries int) 
 	if _, has := a[driver.HeaderID]; !has {
 		put(a, driver.HeaderID, from.GetMessageId())
 	}
-	put(a, driver.HeaderReason, short(reason))
+	put(a, driver.HeaderReason, driver.Shorten(reason, maxReason))
 	put(a, driver.HeaderSource, r.name)
 	delete(a, driver.HeaderAttempts)
 	if deliveries > 0 {
@@ -100,14 +99,6 @@ func (r *receiver) letter(m *pb.ReceivedMessage, reason string, deliveries int) 
 		return nil, fmt.Errorf("a dead letter with %d attributes, over %d", len(a), maxAttributes)
 	}
 	return &pb.PubsubMessage{Data: from.GetData(), Attributes: a, OrderingKey: from.GetOrderingKey()}, nil
-}
-
-// short is the reason in a length that fits an attribute, escaped too.
-func short(reason string) string {
-	if len(reason) <= maxReason {
-		return reason
-	}
-	return strings.ToValidUTF8(reason[:maxReason-3], "") + "..."
 }
 
 // kindOfLetter is the kind of an outcome whose copy could not be published.

@@ -265,7 +265,7 @@ func (c *conn) deleteExchange(ctx context.Context, p place, ifUnused bool) error
 // four steps for each doubling, and a queue that isn't used any more expires too.
 const (
 	retryMark   = ".onceline-retry-"
-	retrySuffix = len(retryMark) + 10 // of the name, beside the subscription's
+	retrySuffix = len(retryMark) + 11 // of the name, beside the subscription's
 	retryUnused = 10 * time.Minute    // a queue's life after its last message can have gone
 	retryFresh  = 2 * time.Minute     // for how long a declaration isn't repeated
 )

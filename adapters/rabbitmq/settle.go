@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-	"unicode/utf8"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -186,13 +185,7 @@ func (s *settling) size(i int) int     { return len(s.held(s.copies[i].op).d.Bod
 const maxReason = 1024
 
 func short(reason string) string {
-	if len(reason) > maxReason {
-		reason = strings.ToValidUTF8(reason[:maxReason], "") + "..."
-	}
-	if !utf8.ValidString(reason) {
-		reason = strings.ToValidUTF8(reason, "?")
-	}
-	return reason
+	return strings.ToValidUTF8(driver.Shorten(reason, maxReason), "?")
 }
 
 // copy publishes the copies and leaves the acks of those that are stored to

@@ -218,7 +218,7 @@ func streamLetter(e *streamEntry, reason, subscription string) broker.Message {
 		hs = append(hs, h)
 	}
 	m.Headers = append(hs,
-		broker.Header{Key: driver.HeaderReason, Value: reason},
+		broker.Header{Key: driver.HeaderReason, Value: short(reason)},
 		broker.Header{Key: driver.HeaderSource, Value: subscription},
 		broker.Header{Key: driver.HeaderAttempts, Value: strconv.Itoa(e.gives)})
 	return m

@@ -259,13 +259,7 @@ func cut(s string, n int) string {
 	if !utf8.ValidString(s) {
 		s = text(s)
 	}
-	for len(s) > n {
-		_, size := utf8.DecodeLastRuneInString(s[:n+1])
-		if s = s[:n+1-size]; len(s) <= n {
-			break
-		}
-	}
-	return s
+	return driver.Shorten(s, n)
 }
 
 // byToken makes a call with a receiver whose management link works: one that

@@ -7,10 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 	"sync"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/broker/driver"
 )
 
 // maxReason bounds the reason of a dead letter, in bytes.
@@ -121,9 +121,7 @@ func (r *receiver) letterOf(m *broker.Message, t *broker.Settlement, h *held) le
 	if t.Action == broker.Nack {
 		reason = fmt.Sprintf("nacked at the last of %d deliveries", r.q.MaxDeliveries)
 	}
-	if len(reason) > maxReason {
-		reason = strings.ToValidUTF8(reason[:maxReason], "") + "..."
-	}
+	reason = driver.Shorten(reason, maxReason)
 	// The same for each try to move this message, another for the same message
 	// of another queue, which has a story of its own.
 	sum := sha256.New()

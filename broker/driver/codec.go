@@ -172,3 +172,12 @@ func ParseTime(s string) time.Time {
 	}
 	return time.UnixMilli(ms)
 }
+
+// Shorten returns a dead letter's reason in at most n bytes, n being 3 or more. One that
+// is longer is cut between two letters and ends in "...".
+func Shorten(reason string, n int) string {
+	if len(reason) <= n {
+		return reason
+	}
+	return strings.ToValidUTF8(reason[:n-3], "") + "..."
+}

@@ -141,8 +141,8 @@ func (r *receiver) leaseOf(s *broker.Settlement) (*lease, error) {
 	if s.Action > broker.DeadLetter {
 		return nil, broker.Errorf(broker.ErrInvalid, nil, "settle %q on %s: %s", s.Delivery.ID, r.name, s.Action)
 	}
-	if s.Delay < 0 {
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "settle %q on %s: delay %s", s.Delivery.ID, r.name, s.Delay)
+	if s.Delay < 0 || s.Delay > broker.MaxDelay {
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "settle %q on %s: delay %s, must be 0 to %s", s.Delivery.ID, r.name, s.Delay, broker.MaxDelay)
 	}
 	return l, nil
 }

@@ -22,30 +22,8 @@ func TestCloseInNoTime(t *testing.T) {
 			t.Parallel()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			i, err := target.Start(ctx)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if i.Close != nil {
-				defer func() {
-					if err := i.Close(context.WithoutCancel(ctx)); err != nil {
-						t.Error(err)
-					}
-				}()
-			}
-			c, err := i.Open(ctx)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer func() {
-				if err := c.Close(context.WithoutCancel(ctx)); err != nil {
-					t.Error(err)
-				}
-			}()
-			e := broker.Entity{Topic: "closing", Subscription: "closing/closing"}
-			if i.Entity != nil {
-				e = i.Entity("closing")
-			}
+			c, entity := opened(ctx, t, target)
+			e := entity("closing")
 			if err := c.Ensure(ctx, e); err != nil {
 				t.Fatal(err)
 			}
