@@ -124,7 +124,8 @@ func startCourse(ctx context.Context, t *Target, probes []Probe, o Options) *cou
 	}
 	found := *t
 	found.Boundary = t.Boundary.At(c.out.Versions[t.Broker])
-	c.target, c.out.Of = &found, found.Boundary.Of
+	found.Real = t.Real && !shared.Model
+	c.target, c.out.Of, c.out.Real = &found, found.Boundary.Of, found.Real
 	for _, p := range probes {
 		for _, id := range p.Claims {
 			if o.wants(id) {

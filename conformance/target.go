@@ -114,6 +114,9 @@ type Instance struct {
 	URL string
 	// Versions are those of broker, SDK and emulator.
 	Versions map[string]string
+	// Model says that a model was found where Target.Real expects the vendor's code,
+	// as behind a URL: its findings are modelled.
+	Model bool
 	// Entity names what a probe uses. Default: topic name, subscription
 	// name/name.
 	Entity func(name string) broker.Entity

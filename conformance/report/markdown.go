@@ -75,7 +75,11 @@ func (m *markdown) targets(r *Report) {
 		if t.Absent != "" {
 			state = "not here: " + mdText(t.Absent)
 		}
-		row := []string{mdCode(t.Name), mdText(t.Broker), t.place(), mdText(t.versionList()), fmt.Sprint(t.count(Equal, Deviates))}
+		basis := Modelled
+		if t.Real {
+			basis = Measured
+		}
+		row := []string{mdCode(t.Name), mdText(t.Broker), t.place() + ", " + string(basis), mdText(t.versionList()), fmt.Sprint(t.count(Equal, Deviates))}
 		for _, v := range []Verdict{NotApplicable, NotVerifiable} {
 			row = append(row, fmt.Sprint(t.count(v)))
 		}

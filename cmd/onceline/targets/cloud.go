@@ -150,7 +150,7 @@ func Cloud(raw string, say func(line string)) (conformance.Target, error) {
 		t.Lease, t.Patience = cloudLease, cloudPatience
 	}
 	switch {
-	case t.Name == "sqs-fifo-cloud":
+	case strings.HasPrefix(t.Like, "sqs-fifo"):
 		t.Window = sqsWindow
 	case t.Broker == "servicebus":
 		t.Window = serviceBusShort
@@ -193,14 +193,14 @@ func (r *cloudRun) start(ctx context.Context, product string) (*conformance.Inst
 			return nil, errors.Join(fmt.Errorf("list what is called %s…, which the cleanup needs: %w", r.prefix, err), c.Close(ctx))
 		}
 	}
-	versions := foundVersions(ctx, product, r.raw, c)
+	versions, model := identify(ctx, product, r.raw, c)
 	if err := c.Close(ctx); err != nil {
 		return nil, err
 	}
 	r.say("all that is made is called " + r.prefix + "…; if this program is killed, that is what it leaves behind")
 	i := &conformance.Instance{
 		Open: func(ctx context.Context) (broker.Conn, error) { return broker.Open(ctx, r.raw) },
-		URL:  r.raw, Versions: versions, Entity: r.name, Close: r.sweep,
+		URL:  r.raw, Versions: versions, Model: model, Entity: r.name, Close: r.sweep,
 	}
 	i.FullSubscription = subscriberWithoutRoom(product, i)
 	if product == "nats" {

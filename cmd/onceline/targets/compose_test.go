@@ -108,6 +108,9 @@ func TestCompose(t *testing.T) {
 					t.Errorf("%s: %s: observed %q, declared %q: %s", f.Claim, f.Verdict, f.Observed, f.Declared, f.Reason)
 				}
 			}
+			if got.Real != (e.Service == "nats") {
+				t.Errorf("real %v, with what is embedded in the container's place", got.Real)
+			}
 			if target.Real && e.Service != "kafka" && got.Versions[target.Broker] == "" {
 				t.Errorf("no version was found: %v", got.Versions)
 			}

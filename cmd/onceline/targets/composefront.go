@@ -23,11 +23,11 @@ func startElsewhere(ctx context.Context, product, raw string) (*conformance.Inst
 	if err != nil {
 		return nil, err
 	}
-	versions := foundVersions(ctx, product, raw, c)
+	versions, model := identify(ctx, product, raw, c)
 	if err := c.Close(ctx); err != nil {
 		return nil, err
 	}
-	i := &conformance.Instance{URL: raw, Versions: versions,
+	i := &conformance.Instance{URL: raw, Versions: versions, Model: model,
 		Open: func(ctx context.Context) (broker.Conn, error) { return broker.Open(ctx, raw) }}
 	i.FullSubscription = subscriberWithoutRoom(product, i)
 	if !frontable(raw) {

@@ -18,9 +18,9 @@ import (
 // versionWait bounds what a version is waited for: a run can do without.
 const versionWait = 5 * time.Second
 
-// foundVersions asks a broker that runs elsewhere what it is, as far as its protocol
-// tells. c is a connection to it. SQS, Pub/Sub and Service Bus don't tell.
-func foundVersions(ctx context.Context, product, raw string, c broker.Conn) map[string]string {
+// identify asks a broker that runs elsewhere which version it is, and whether it is a
+// model, as far as its protocol tells. c is a connection to it.
+func identify(ctx context.Context, product, raw string, c broker.Conn) (versions map[string]string, model bool) {
 	ctx, cancel := context.WithTimeout(ctx, versionWait)
 	defer cancel()
 	version := ""
@@ -31,15 +31,31 @@ func foundVersions(ctx context.Context, product, raw string, c broker.Conn) map[
 		}
 	case "kafka":
 		if client := (*kgo.Client)(nil); c.As(&client) {
-			version = kafkaVersion(ctx, client)
+			cluster, err := kadm.NewClient(client).BrokerMetadata(ctx)
+			version, model = kafkaVersion(ctx, client), err == nil && cluster.Cluster == "kfake"
 		}
 	case "rabbitmq":
-		version = rabbitMQVersion(ctx, raw, c)
+		said := rabbitMQGreeting(ctx, raw, c)
+		version, _ = said["version"].(string)
+		platform, told := said["platform"].(string)
+		model = told && !strings.HasPrefix(platform, "Erlang")
+	default: // the clouds' services tell nothing, and run nowhere but at their vendors
+		model = !atVendor(raw)
 	}
 	if version == "" {
-		return nil
+		return nil, model
 	}
-	return map[string]string{product: version}
+	return map[string]string{product: version}, model
+}
+
+// vendorHost matches the endpoints of SQS, Pub/Sub and Service Bus, those of sovereign
+// clouds and of private links too.
+var vendorHost = regexp.MustCompile(`(?i)\.(amazonaws\.(com|com\.cn|eu)|api\.aws|googleapis\.com|servicebus\.(windows\.net|usgovcloudapi\.net|chinacloudapi\.cn))\.?(:\d+)?$`)
+
+// atVendor reports whether a URL leads to a cloud's own service.
+func atVendor(raw string) bool {
+	host := hostsOf(raw)
+	return host == "" || vendorHost.MatchString(host)
 }
 
 var kafkaGuess = regexp.MustCompile(`^v(\d+\.\d+)$`)
@@ -59,22 +75,21 @@ func kafkaVersion(ctx context.Context, client *kgo.Client) string {
 	return ""
 }
 
-// rabbitMQVersion reads what the server says in AMQP's greeting. A connection for
-// streams has none, so another is made.
-func rabbitMQVersion(ctx context.Context, raw string, c broker.Conn) string {
+// rabbitMQGreeting reads what the server says of itself in AMQP. A connection for
+// streams has no such greeting, so another is made.
+func rabbitMQGreeting(ctx context.Context, raw string, c broker.Conn) amqp091.Table {
 	var conn *amqp091.Connection
 	if !c.As(&conn) {
 		queues, err := broker.Open(ctx, queuesURL(raw))
 		if err != nil {
-			return ""
+			return nil
 		}
 		defer queues.Close(ctx)
 		if !queues.As(&conn) {
-			return ""
+			return nil
 		}
 	}
-	version, _ := conn.Properties["version"].(string)
-	return version
+	return conn.Properties
 }
 
 // queuesURL is a URL for RabbitMQ's streams turned into one for its queues.

@@ -30,6 +30,12 @@ func sqsFIFOTarget() conformance.Target {
 	return conformance.Target{Name: "sqs-fifo", Broker: "sqs", Boundary: sqs.BoundaryFIFO(), Lease: 30 * time.Second, Window: 5 * time.Minute}
 }
 
+func sqsFIFOGroupsTarget() conformance.Target {
+	t := sqsFIFOTarget()
+	t.Name, t.Boundary = "sqs-fifo-groups", sqs.BoundaryFIFOGroups()
+	return t
+}
+
 func pubsubTarget() conformance.Target {
 	return conformance.Target{Name: "pubsub", Broker: "pubsub", Boundary: pubsub.Boundary(), Lease: 10 * time.Second}
 }
@@ -79,9 +85,7 @@ func SQSFIFO() conformance.Target {
 // SQSFIFOGroups is the model of Amazon SQS with FIFO queues for high throughput,
 // which compare IDs within a key.
 func SQSFIFOGroups() conformance.Target {
-	t := sqsFIFOTarget()
-	t.Name, t.Boundary = "sqs-fifo-groups", sqs.BoundaryFIFOGroups()
-	return clocked(t, startModel(localstack.StartSQS), "?high-throughput=true", openSQS, oneName(".fifo"))
+	return clocked(sqsFIFOGroupsTarget(), startModel(localstack.StartSQS), "?high-throughput=true", openSQS, oneName(".fifo"))
 }
 
 // PubSub is the model of Google Pub/Sub with plain subscriptions.

@@ -103,6 +103,9 @@ func TestByURL(t *testing.T) {
 		"kafka://user:secret@broker:9092/?mode=share": "kafka-share-url",
 		"sqs://":                                "sqs-standard-url",
 		"sqs://127.0.0.1:1/?fifo=true":          "sqs-fifo-url",
+		"sqs://?fifo=1&high-throughput=true":    "sqs-fifo-groups-url",
+		"sqs://?fifo=0":                         "sqs-standard-url",
+		"pubsub:///p?exactly-once=1":            "pubsub-exactly-once-url",
 		"pubsub:///project":                     "pubsub-url",
 		"pubsub:///p?exactly-once=true":         "pubsub-exactly-once-url",
 		"servicebus://key:secret@ns.example":    "servicebus-queue-url",
@@ -115,6 +118,9 @@ func TestByURL(t *testing.T) {
 		if err != nil || got.Name != want || !got.Real {
 			t.Errorf("%s: %q, %v", raw, got.Name, err)
 		}
+	}
+	if _, err := targets.ByURL("servicebus://ns.example?duplicate-detection=false"); !errors.Is(err, broker.ErrInvalid) {
+		t.Errorf("a configuration without a boundary: %v", err)
 	}
 	for _, raw := range []string{"", "nats", "http://secret@x", "mem://x", "tls://x"} {
 		_, err := targets.ByURL(raw)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -56,19 +57,29 @@ type remote struct {
 // adapter's boundaries holds.
 func targetOf(scheme, raw string) (remote, error) {
 	is := func(name, value string) bool { return parameter(raw, name) == value }
+	set := func(name string, to bool) bool { // in any spelling that the adapters take
+		v, err := strconv.ParseBool(parameter(raw, name))
+		return err == nil && v == to
+	}
 	switch scheme {
 	case "sqs":
-		if is("fifo", "true") {
+		switch {
+		case set("fifo", true) && set("high-throughput", true):
+			return remote{named(sqsFIFOGroupsTarget(), 4*time.Second, 0), oneName(".fifo")}, nil
+		case set("fifo", true):
 			return remote{named(sqsFIFOTarget(), 4*time.Second, 0), oneName(".fifo")}, nil
 		}
 		return remote{named(sqsStandardTarget(), 4*time.Second, 0), oneName("")}, nil
 	case "pubsub":
-		if is("exactly-once", "true") {
+		if set("exactly-once", true) {
 			return remote{named(pubsubExactlyOnceTarget(), 10*time.Second, 0), oneName("")}, nil
 		}
 		return remote{named(pubsubTarget(), 10*time.Second, 0), oneName("")}, nil
 	case "servicebus":
-		if is("sessions", "true") {
+		if set("duplicate-detection", false) {
+			return remote{}, fmt.Errorf("target: %w: the boundaries of Service Bus are declared with duplicate detection: leave duplicate-detection out", broker.ErrInvalid)
+		}
+		if set("sessions", true) {
 			return remote{named(serviceBusSessionsTarget(), 5*time.Second, 20*time.Second), oneName("")}, nil
 		}
 		return remote{named(serviceBusQueueTarget(), 5*time.Second, 20*time.Second), oneName("")}, nil

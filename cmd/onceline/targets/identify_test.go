@@ -1,0 +1,49 @@
+package targets
+
+import (
+	"testing"
+
+	"github.com/onceline/onceline/broker/boundary"
+	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/localstack/compose"
+)
+
+// A model is modelled also where it is reached by a URL. Of what is embedded
+// NATS alone is the vendor's own.
+func TestModelsElsewhereAreModelled(t *testing.T) {
+	t.Parallel()
+	for _, e := range compose.Endpoints() {
+		if e.Name == "" {
+			continue
+		}
+		t.Run(e.Name, func(t *testing.T) {
+			t.Parallel()
+			e.URL = moved(t, e.URL, standIn(t, e.Service))
+			target, err := ByURL(e.URL)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, f := range asked(t, target, boundary.PublishAckReplicated) {
+				if (f.Basis == report.Measured) != (e.Service == "nats") {
+					t.Errorf("%s is %s", target.Name, f.Basis)
+				}
+			}
+		})
+	}
+}
+
+func TestAtVendor(t *testing.T) {
+	t.Parallel()
+	for raw, want := range map[string]bool{
+		"sqs://sqs.eu-central-1.amazonaws.com":              true,
+		"pubsub://europe-west3-pubsub.googleapis.com:443/p": true,
+		"servicebus://key:secret@ns.servicebus.windows.net": true,
+		"sqs://sqs.us-east-1.localhost.localstack.cloud":    false,
+		"sqs://sqs.amazonaws.com.example":                   false,
+		"pubsub://10.0.0.7:8085/p":                          false,
+	} {
+		if got := atVendor(raw); got != want {
+			t.Errorf("%s: %v", raw, got)
+		}
+	}
+}
