@@ -149,8 +149,9 @@ func (r *groupReceiver) beginPoll(limit int) {
 // context says.
 func (r *groupReceiver) poll(n int) {
 	fetches := r.cl.PollRecords(r.polls, n)
+	slab := entriesOf(fetches)
 	r.mu.Lock()
-	err := r.note(fetches)
+	err := r.note(fetches, slab)
 	if err != nil {
 		r.pollErr = err
 	}
@@ -165,14 +166,22 @@ func (r *groupReceiver) poll(n int) {
 	r.mu.Unlock()
 }
 
-// note takes polled records into the queues. r.mu is held.
-func (r *groupReceiver) note(fetches kgo.Fetches) error {
-	total := fetches.NumRecords()
-	var slab []entry
-	if total > 0 {
-		slab = make([]entry, total)
-		r.ready.grow(total)
-	}
+// entriesOf makes an entry of each record, in the order of the fetches. IDs are read
+// here, where as a rule nobody waits: each lies behind a body, in memory that is cold.
+func entriesOf(fetches kgo.Fetches) []entry {
+	slab := make([]entry, 0, fetches.NumRecords())
+	var ids text
+	fetches.EachPartition(func(p kgo.FetchTopicPartition) {
+		for _, rec := range p.Records {
+			slab = append(slab, entry{rec: rec, id: idOf(rec, &ids, cap(slab)-len(slab))})
+		}
+	})
+	return slab
+}
+
+// note takes polled records into the queues, by their entries. r.mu is held.
+func (r *groupReceiver) note(fetches kgo.Fetches, slab []entry) error {
+	r.ready.grow(len(slab))
 	var failed error
 	for i := range fetches {
 		for j := range fetches[i].Topics {
@@ -185,6 +194,8 @@ func (r *groupReceiver) note(fetches kgo.Fetches) error {
 				if len(p.Records) == 0 {
 					continue
 				}
+				entries := slab[:len(p.Records)]
+				slab = slab[len(p.Records):]
 				part := r.parts[p.Partition]
 				if part == nil || part.ended {
 					failed = r.stray(failed, part)
@@ -194,10 +205,9 @@ func (r *groupReceiver) note(fetches kgo.Fetches) error {
 				if part.first < 0 {
 					part.first = p.Records[0].Offset
 				}
-				for _, rec := range p.Records {
-					e := &slab[0]
-					slab = slab[1:]
-					e.rec, e.part = rec, part
+				for n := range entries {
+					e := &entries[n]
+					e.part = part
 					part.queue.push(e)
 					r.ready.push(e)
 				}

@@ -79,16 +79,32 @@ func (t *text) of(v []byte, many int) string {
 // decode fills m from a record, one of about so many whose strings are made by t.
 // The body is the record's own memory, which no later fetch writes to.
 func decode(m *broker.Message, r *kgo.Record, t *text, many int) {
+	m.ID = idOf(r, t, many)
+	decodeRest(m, r, t, many)
+}
+
+// idOf returns the ID of a record's message, "" of a foreign one.
+func idOf(r *kgo.Record, t *text, many int) string {
+	for i := range r.Headers {
+		if h := &r.Headers[i]; h.Key == driver.HeaderID && len(h.Value) > 0 {
+			return t.of(h.Value, many)
+		}
+	}
+	return ""
+}
+
+// decodeRest is decode for all but the ID.
+func decodeRest(m *broker.Message, r *kgo.Record, t *text, many int) {
 	m.Body = r.Value
 	if len(r.Key) > 0 {
 		m.Key = t.of(r.Key, many)
 	}
-	user := len(r.Headers)
+	user, named := len(r.Headers), false
 	for i := range r.Headers {
 		h := &r.Headers[i]
 		switch {
-		case h.Key == driver.HeaderID && m.ID == "":
-			m.ID = t.of(h.Value, many)
+		case h.Key == driver.HeaderID && !named:
+			named = len(h.Value) > 0
 		case h.Key == driver.HeaderCopy && m.Copy == "":
 			m.Copy = t.of(h.Value, many)
 		case h.Key == driver.HeaderTime && m.Time.IsZero():

@@ -36,6 +36,7 @@ type part struct {
 // entry is one record, from poll to commit.
 type entry struct {
 	rec     *kgo.Record
+	id      string // of its message
 	part    *part
 	due     time.Time // when a nacked one goes out again
 	gives   int       // how often it was handed out
@@ -90,7 +91,8 @@ func (r *groupReceiver) handOut(max int, out *driver.Batch) {
 		e.gives++
 		e.handle++
 		d, t := out.Add()
-		decode(&d.Message, e.rec, &strings, max-out.Len())
+		d.ID = e.id
+		decodeRest(&d.Message, e.rec, &strings, max-out.Len())
 		d.Attempt = broker.Attempt{Number: e.gives, Trust: broker.Approximate}
 		d.Position = broker.Position{Partition: e.part.name, Offset: uint64(e.rec.Offset)}
 		t.Epoch, t.Tag, t.Sub, t.Ref = &e.part.epoch, e.handle, uint64(e.part.id), e
