@@ -52,8 +52,9 @@ func (b *Bench) Kill(ctx context.Context) error {
 // one that does something right before.
 func (b *Bench) Others(ctx context.Context) error { return b.meeting.others(ctx) }
 
-// mendWithin bounds how long it may take to put back what a probe broke.
-const mendWithin = 90 * time.Second
+// mendWithin bounds how long it may take to put back what a probe broke: a cluster that
+// stops and starts on a busy machine has taken over a minute and a half.
+const mendWithin = 4 * time.Minute
 
 // mending is what puts back, once, what a probe breaks and the probes after it need.
 // It is called by the probe, or else when the probe is over, however it ended, and

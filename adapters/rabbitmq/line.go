@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	dialTimeout = 5 * time.Second // of one node's TCP, TLS and AMQP handshakes
+	dialTimeout = 5 * time.Second // of one node's TCP, TLS and AMQP or stream handshakes
 	firstPause  = 50 * time.Millisecond
 	longPause   = 5 * time.Second // between attempts to reach a node
 	// A session that ends soon after its begin is followed by a pause too, if a

@@ -69,6 +69,8 @@ type streamAnswer struct {
 // linkTo dials one node and opens the virtual host. The handler is told of what
 // comes from the moment that it returned, and not before.
 func linkTo(ctx context.Context, s *settings, at address, h streamHandler) (*streamLink, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, dialTimeout, errNoHandshake)
+	defer cancel()
 	nc, err := dialStream(ctx, s, at)
 	if err != nil {
 		return nil, err
@@ -100,10 +102,12 @@ func linkTo(ctx context.Context, s *settings, at address, h streamHandler) (*str
 	return l, nil
 }
 
+var errNoHandshake = fmt.Errorf("no handshake within %s", dialTimeout)
+
 func dialStream(ctx context.Context, s *settings, at address) (net.Conn, error) {
 	dial := s.dial
 	if dial == nil {
-		dial = (&net.Dialer{Timeout: 10 * time.Second}).DialContext
+		dial = new(net.Dialer).DialContext
 	}
 	nc, err := dial(ctx, "tcp", net.JoinHostPort(at.host, strconv.Itoa(at.port)))
 	if err != nil || s.tls == nil {

@@ -267,3 +267,34 @@ func TestStreamAndQueueOnOnePort(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A node that takes the connection and says nothing is given up for the next one, also
+// by a caller who has all the time.
+func TestStreamSilentNodeIsPassedOver(t *testing.T) {
+	t.Parallel()
+	bubbletest.Run(t, func(t *testing.T) {
+		ctx := context.Background()
+		s := emulator.New()
+		defer s.Close(ctx)
+		silent := make(chan struct{})
+		close(silent)
+		dialer := Dialer(func(_ context.Context, _, at string) (net.Conn, error) {
+			here, there := net.Pipe()
+			if host, _, _ := net.SplitHostPort(at); host == "127.0.0.2" {
+				return &muted{Conn: here, mute: silent}, nil
+			}
+			go s.ServeConn(there)
+			return here, nil
+		})
+		for hosts, want := range map[string]error{"127.0.0.2": broker.ErrUnavailable, "127.0.0.2,127.0.0.1": nil} {
+			begun := time.Now()
+			c, err := Dial(ctx, "rabbitmq://"+hosts+"/?queue=stream", quiet(), dialer)
+			if took := time.Since(begun); !errors.Is(err, want) || took != dialTimeout {
+				t.Errorf("%s: %v after %s", hosts, err, took)
+			}
+			if err == nil {
+				_ = c.Close(ctx)
+			}
+		}
+	})
+}
