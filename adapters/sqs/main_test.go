@@ -9,6 +9,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	_ = os.Unsetenv("AWS_CA_BUNDLE") // the machine's, which the SDK would parse for each connection
 	sidebyside.Tests(4)
 	stop := startShared()
 	code := m.Run()

@@ -49,7 +49,7 @@ can't be told, for nothing was observed of a target, or a report can't be read.`
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.run(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr(), args[0], args[1])
 		},
-		ValidArgsFunction: cobra.FixedCompletions(targetNames(), cobra.ShellCompDirectiveDefault),
+		ValidArgsFunction: completions(targetNames, cobra.ShellCompDirectiveDefault),
 	}
 	cmd.Flags().StringArrayVar(&f.require, "require", nil, "CLAIM=ANSWER that TO must give, or a stronger one")
 	cmd.Flags().StringVar(&f.format, "format", "text", "text, markdown or json")

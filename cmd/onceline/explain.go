@@ -24,7 +24,7 @@ application should do about it. "onceline verify" measures the same.`,
 		Example: `  onceline explain nats
   onceline explain kafka-share --json`,
 		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: cobra.FixedCompletions(targets.Names(targets.Known()), cobra.ShellCompDirectiveNoFileComp),
+		ValidArgsFunction: completions(func() []string { return targets.Names(targets.Known()) }, cobra.ShellCompDirectiveNoFileComp),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ts, err := targets.Select(targets.Embedded(), args)
 			if err != nil { // by its name, one on a real server

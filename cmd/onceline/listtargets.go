@@ -18,7 +18,8 @@ func newTargets() *cobra.Command {
 		Short: "List what can be asked: embedded, on real servers, by Compose",
 		Long: `List the names that "onceline verify --broker", "explain" and "diff" take, by what
 brings them up: nothing (embedded), --local, --compose. What --local needs and this
-machine lacks shows when it is started.`,
+machine lacks shows when it is started. DECLARED OF is the newest release that an adapter
+declares a boundary of; an older server is held to that of its own, which the report names.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var all []listed

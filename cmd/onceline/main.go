@@ -191,3 +191,9 @@ func newHelp() *cobra.Command {
 		},
 	}
 }
+
+// completions finds names when a shell asks for them. Those of targets come with all
+// their boundaries, which no other command should wait for.
+func completions(names func() []string, d cobra.ShellCompDirective) cobra.CompletionFunc {
+	return func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) { return names(), d }
+}

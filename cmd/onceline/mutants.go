@@ -63,11 +63,13 @@ but one could not be decided, or the run was interrupted.`,
 	flags.Uint64Var(&f.seed, "seed", 0, "repeat the random choices of an earlier run (default a new seed, printed)")
 	flags.DurationVar(&f.timeout, "timeout", time.Minute, "bound of each probe")
 	flags.IntVar(&f.parallel, "parallel", 8, "mutants at a time on each target")
-	var names []string
-	for _, b := range targets.Mutants() {
-		names = append(names, b.Name)
+	names := func() (all []string) {
+		for _, b := range targets.Mutants() {
+			all = append(all, b.Name)
+		}
+		return all
 	}
-	if err := cmd.RegisterFlagCompletionFunc("broker", cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp)); err != nil {
+	if err := cmd.RegisterFlagCompletionFunc("broker", completions(names, cobra.ShellCompDirectiveNoFileComp)); err != nil {
 		panic(err) // only for a flag that doesn't exist
 	}
 	return cmd

@@ -74,7 +74,7 @@ Exit codes: 0 the broker has all messages; 1 one was refused or its outcome is u
 	flags.BoolVar(&f.quiet, "quiet", false, "print only what the broker didn't take")
 	flags.IntVar(&f.attempts, "attempts", 10, "how often a message is tried")
 	flags.IntVar(&f.batch, "batch", 100, "messages in a request, at most")
-	flags.DurationVar(&f.timeout, "timeout", 30*time.Second, "bound of each message, from its reading to its receipt")
+	flags.DurationVar(&f.timeout, "timeout", 30*time.Second, "bound of reaching the topic, and of each message, from its reading to its receipt")
 	return cmd
 }
 
@@ -86,17 +86,19 @@ func (f *pubFlags) run(ctx context.Context, bodies []string, stdin io.Reader, st
 	if err != nil {
 		return err
 	}
-	c, err := connect(ctx, f.url)
+	opening, opened := context.WithTimeoutCause(ctx, f.timeout, fmt.Errorf("no answer of the broker within --timeout %s", f.timeout))
+	defer opened()
+	c, err := connect(opening, f.url)
 	if err != nil {
 		return err
 	}
 	defer closing(c, stderr)
 	if f.ensure {
-		if err := c.Ensure(ctx, broker.Entity{Topic: f.topic, Window: f.window}); err != nil {
+		if err := c.Ensure(opening, broker.Entity{Topic: f.topic, Window: f.window}); err != nil {
 			return failure(err)
 		}
 	}
-	raw, err := c.OpenPublisher(ctx, f.topic)
+	raw, err := c.OpenPublisher(opening, f.topic)
 	if err != nil {
 		return failure(err)
 	}

@@ -317,3 +317,12 @@ func TestSubWarnsOfIDs(t *testing.T) {
 		t.Errorf("exit %d: %s%s", code, stdout, stderr)
 	}
 }
+
+// Pub/Sub's SDK asks for a minute where nobody listens.
+func TestPubTimeoutBoundsTheOpening(t *testing.T) {
+	t.Parallel()
+	_, stderr, code := onceline(t.Context(), "pub", "--url", "pubsub://127.0.0.1:1/p", "--topic", "orders", "--timeout", "200ms", "x")
+	if code != report.ExitUnknown || !strings.Contains(stderr, "within --timeout 200ms") {
+		t.Errorf("exit %d: %s", code, stderr)
+	}
+}

@@ -149,17 +149,18 @@ var usualPorts = map[string][]int{
 	localstack.KafkaName:      {9092},
 }
 
-// usual returns the usual ports as far as they are free, the first one else 0.
+// usual returns the usual ports as far as they are free; 0, any, if none is. Each of a
+// broker's ports speaks all its protocols.
 func usual(name string, taken map[int]bool) []int {
-	ports := make([]int, 0, 2)
-	for i, port := range usualPorts[name] {
-		switch {
-		case !taken[port] && isFree(port):
+	var ports []int
+	for _, port := range usualPorts[name] {
+		if !taken[port] && isFree(port) {
 			taken[port] = true
 			ports = append(ports, port)
-		case i == 0:
-			ports = append(ports, 0)
 		}
+	}
+	if ports == nil {
+		return []int{0}
 	}
 	return ports
 }

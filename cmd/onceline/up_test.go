@@ -151,7 +151,7 @@ func TestUsualPorts(t *testing.T) {
 	t.Parallel()
 	taken := map[int]bool{}
 	rabbit, bus := usual(localstack.RabbitMQName, taken), usual(localstack.ServiceBusName, taken)
-	if len(rabbit) == 0 || len(bus) == 0 || rabbit[0] != 0 && rabbit[0] == bus[0] {
+	if len(rabbit) == 0 || len(bus) == 0 || rabbit[0] != 0 && rabbit[0] == bus[0] || len(bus) > 1 && bus[0] == 0 {
 		t.Errorf("%v and %v", rabbit, bus)
 	}
 	if got := usual(localstack.SQSName, map[int]bool{9324: true}); len(got) != 1 || got[0] != 0 {

@@ -94,9 +94,10 @@ nothing could be asked. What this machine lacks counts for nothing beside other 
 	flags.IntVar(&f.parallel, "parallel", 8, "probes at a time on each server")
 	flags.IntVar(&f.servers, "servers", 3, "with --local, how many servers run at a time")
 	flags.BoolVarP(&f.verbose, "verbose", "v", false, "a line for each finding, with what was seen")
-	for flag, names := range map[string][]string{"broker": targets.Names(append(targets.Embedded(), targets.Local(nil)...)), "claim": claimIDs()} {
+	brokers := func() []string { return targets.Names(append(targets.Embedded(), targets.Local(nil)...)) }
+	for flag, names := range map[string]func() []string{"broker": brokers, "claim": claimIDs} {
 		// Fails only for a flag that doesn't exist.
-		if err := cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp)); err != nil {
+		if err := cmd.RegisterFlagCompletionFunc(flag, completions(names, cobra.ShellCompDirectiveNoFileComp)); err != nil {
 			panic(err)
 		}
 	}

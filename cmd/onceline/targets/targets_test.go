@@ -19,6 +19,7 @@ import (
 func TestMain(m *testing.M) {
 	localstack.RunIfChild()
 	conformance.RunIfWorker(append(targets.Stores(), wrongStores()...)...)
+	_ = os.Unsetenv("AWS_CA_BUNDLE") // the machine's, which the SDK would parse for each connection
 	sidebyside.Tests(6)
 	code := m.Run()
 	if code == 0 {
