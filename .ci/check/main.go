@@ -45,7 +45,7 @@ func main() {
 func run(paths []string, local, write, again bool) error {
 	var r *report.Report
 	for _, path := range paths {
-		next, err := read(path)
+		next, err := read(path, !again)
 		if err != nil {
 			return err
 		}
@@ -71,13 +71,16 @@ func run(paths []string, local, write, again bool) error {
 	return nil
 }
 
-func read(path string) (*report.Report, error) {
+// read reads a report, and holds it to the schema if asked to, which takes seconds.
+func read(path string, strictly bool) (*report.Report, error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
-	if err := validate(raw); err != nil {
-		return nil, fmt.Errorf("%s against docs/report.schema.json: %w", path, err)
+	if strictly {
+		if err := validate(raw); err != nil {
+			return nil, fmt.Errorf("%s against docs/report.schema.json: %w", path, err)
+		}
 	}
 	return report.ReadJSON(bytes.NewReader(raw))
 }
