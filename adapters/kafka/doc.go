@@ -128,5 +128,6 @@
 //
 // Conn sets a **kgo.Client to the client for administration, Publisher to the
 // one that publishes now, Transactor to its own, Receiver to its member's (in share mode a plain client
-// that isn't a consumer). A delivery sets a **kgo.Record.
+// that isn't a consumer). A delivery sets a **kgo.Record. A member's CommittedOffsets
+// lag behind the broker's: not every commit goes through them.
 package kafka

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
@@ -45,6 +46,10 @@ type groupReceiver struct {
 	wake    chan struct{} // one token: something changed that Receive waits for
 	idle    chan struct{} // one token: no poll is under way
 	commits chan struct{} // holds a token while somebody commits
+
+	// taken is the last commit, if the broker took it and the next may be like it. Of who
+	// holds the token of commits.
+	taken *kmsg.OffsetCommitRequest
 }
 
 const (
