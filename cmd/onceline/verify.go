@@ -22,6 +22,7 @@ import (
 // verifyFlags are the flags of verify.
 type verifyFlags struct {
 	brokers, claims, urls []string
+	without               []string
 	out, disturbance      string
 	local, soak, compose  bool
 	embedded              bool
@@ -63,6 +64,7 @@ nothing could be asked. What this machine lacks counts for nothing beside other 
   onceline verify --local
   onceline verify --local --soak
   onceline verify --local --broker 'kafka*'
+  onceline verify --local --without 'moto-*,localstack-*'
   onceline verify --compose
   onceline verify --target 'sqs:///?region=eu-central-1' --yes-this-costs-money
   onceline verify --seed 42 --out /tmp/report --json | jq .summary`,
@@ -79,6 +81,7 @@ nothing could be asked. What this machine lacks counts for nothing beside other 
 	}
 	flags := cmd.Flags()
 	flags.StringSliceVar(&f.brokers, "broker", nil, "only these targets or brokers, as globs (default all embedded ones)")
+	flags.StringSliceVar(&f.without, "without", nil, "ask no claims of these targets or brokers, as globs")
 	flags.StringSliceVar(&f.claims, "claim", nil, "only these claims, as globs: 'publish.*' (default all)")
 	flags.BoolVar(&f.local, "local", false, "ask the real brokers that run on this machine too, starting them")
 	flags.BoolVar(&f.embedded, "embedded", true, "with --local, ask the embedded brokers and the mutants too")
@@ -95,7 +98,7 @@ nothing could be asked. What this machine lacks counts for nothing beside other 
 	flags.IntVar(&f.servers, "servers", 3, "with --local, how many servers run at a time")
 	flags.BoolVarP(&f.verbose, "verbose", "v", false, "a line for each finding, with what was seen")
 	brokers := func() []string { return targets.Names(append(targets.Embedded(), targets.Local(nil)...)) }
-	for flag, names := range map[string]func() []string{"broker": brokers, "claim": claimIDs} {
+	for flag, names := range map[string]func() []string{"broker": brokers, "without": brokers, "claim": claimIDs} {
 		// Fails only for a flag that doesn't exist.
 		if err := cmd.RegisterFlagCompletionFunc(flag, completions(names, cobra.ShellCompDirectiveNoFileComp)); err != nil {
 			panic(err)
@@ -112,6 +115,9 @@ func (f *verifyFlags) run(ctx context.Context, stdout, stderr io.Writer) error {
 	step := func(target, step string) { progress.step(target, step) }
 	ts, err := f.targets(step)
 	if err != nil {
+		return err
+	}
+	if ts, err = except(ts, f.without); err != nil {
 		return err
 	}
 	cs, err := f.clusters(step)

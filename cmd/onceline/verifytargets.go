@@ -56,6 +56,23 @@ func (f *verifyFlags) targets(p targets.Progress) ([]conformance.Target, error) 
 	return ts, nil
 }
 
+// except is ts without those that one of the globs matches.
+func except(ts []conformance.Target, globs []string) ([]conformance.Target, error) {
+	if len(globs) == 0 {
+		return ts, nil
+	}
+	out, err := targets.Select(ts, globs)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("--without %w", err)
+	case len(out) == len(ts):
+		return nil, fmt.Errorf("--without %s leaves nothing to ask", strings.Join(globs, ","))
+	}
+	return slices.DeleteFunc(ts, func(t conformance.Target) bool {
+		return slices.ContainsFunc(out, func(o conformance.Target) bool { return o.Name == t.Name })
+	}), nil
+}
+
 // elsewhere adds to the error of a name that isn't among the targets with which flag it
 // would be.
 func (f *verifyFlags) elsewhere(err error) error {
@@ -154,6 +171,9 @@ func (f *verifyFlags) command(seed uint64) string {
 	}
 	for _, b := range f.brokers {
 		s += " --broker " + quote(b)
+	}
+	for _, b := range f.without {
+		s += " --without " + quote(b)
 	}
 	for range f.urls {
 		s += " --target URL"

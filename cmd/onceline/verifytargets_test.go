@@ -1,0 +1,26 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/onceline/onceline/conformance/report"
+)
+
+func TestVerifyWithout(t *testing.T) {
+	t.Parallel()
+	args := []string{"verify", "--json", "--out", t.TempDir(), "--broker", "sqs", "--claim", "settle.answer", "--without"}
+	stdout, stderr, code := onceline(t.Context(), append(args, "sqs-fifo*")...)
+	r, err := report.ReadJSON(strings.NewReader(stdout))
+	if code != 0 || err != nil {
+		t.Fatalf("exit %d, %v: %s", code, err, stderr)
+	}
+	if len(r.Targets) != 1 || r.Targets[0].Name != "sqs-standard" || !strings.Contains(r.Command, "--without 'sqs-fifo*'") {
+		t.Errorf("%d targets by %s", len(r.Targets), r.Command)
+	}
+	for glob, want := range map[string]string{"sqs": "leaves nothing", "pulsar": "no such broker"} {
+		if _, stderr, code := onceline(t.Context(), append(args, glob)...); code != 2 || !strings.Contains(stderr, want) {
+			t.Errorf("%s: exit %d: %s", glob, code, stderr)
+		}
+	}
+}
