@@ -28,14 +28,15 @@ import (
 
 func main() {
 	shots := flag.String("shots", "", "write screenshots into this `folder`")
+	walk := flag.Int("walk", 0, "go through a page of the last `n` targets, and only read that of all (default all)")
 	flag.Parse()
 	if flag.NArg() != 1 {
-		fmt.Fprintln(os.Stderr, "usage: browser [-shots DIR] REPORT-DIR")
+		fmt.Fprintln(os.Stderr, "usage: browser [-shots DIR] [-walk N] REPORT-DIR")
 		os.Exit(2)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Minute)
 	defer cancel()
-	problems, err := run(ctx, flag.Arg(0), *shots)
+	problems, err := run(ctx, flag.Arg(0), *shots, *walk)
 	switch {
 	case errors.Is(err, errNoBrowser):
 		fmt.Fprintln(os.Stderr, "browser:", err)
@@ -55,7 +56,7 @@ var errNoBrowser = errors.New("no Chromium is installed here: .ci/install brings
 
 // browserPath is where the browser is.
 func browserPath() (string, error) {
-	for _, name := range []string{"chromium", "chromium-browser", "google-chrome-stable", "google-chrome"} {
+	for _, name := range []string{"chromium-headless-shell", "chromium", "chromium-browser", "google-chrome-stable", "google-chrome"} {
 		if path, err := exec.LookPath(name); err == nil {
 			return path, nil
 		}
@@ -63,7 +64,7 @@ func browserPath() (string, error) {
 	return "", errNoBrowser
 }
 
-func run(ctx context.Context, dir, shots string) ([]string, error) {
+func run(ctx context.Context, dir, shots string, walk int) ([]string, error) {
 	path, err := browserPath()
 	if err != nil {
 		return nil, err
@@ -100,7 +101,8 @@ func run(ctx context.Context, dir, shots string) ([]string, error) {
 		r     *report.Report
 		check func(ctx context.Context, c *checker, r *report.Report) error
 	}{
-		{"report", dir, r, reads},
+		{"whole", dir, r, shows},
+		{"report", "", last(r, walk), reads},
 		{"large", "", grown(r, 40, 70), isQuick},
 		{"drawn", "", drawn(), drawsAsKnown},
 		{"hostile", "", hostile(), isInert},
@@ -115,7 +117,7 @@ func run(ctx context.Context, dir, shots string) ([]string, error) {
 			return c.problems, fmt.Errorf("%s: %w", one.name, err)
 		}
 	}
-	fmt.Printf("browser: %d checks on 4 pages, %d broken\n", c.checks, len(c.problems))
+	fmt.Printf("browser: %d checks on 5 pages, %d broken\n", c.checks, len(c.problems))
 	return c.problems, nil
 }
 

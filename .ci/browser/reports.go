@@ -8,6 +8,16 @@ import (
 	"github.com/onceline/onceline/conformance/report"
 )
 
+// last is a report of the last n targets; of all for 0.
+func last(r *report.Report, n int) *report.Report {
+	out := *r
+	if n > 0 && n < len(r.Targets) {
+		out.Targets = r.Targets[len(r.Targets)-n:]
+		out.Summarise()
+	}
+	return &out
+}
+
 // grown is a report of the size that the page is made for, from one of any size:
 // what it found, repeated, with every verdict somewhere.
 func grown(r *report.Report, targets, claims int) *report.Report {

@@ -25,13 +25,13 @@ import (
 
 func main() {
 	var paths []string
-	flag.Func("report", "a report; of several, a later one's targets and soaks replace those of the same name", func(s string) error {
+	flag.Func("report", "a report; of several, a later one's findings and soaks replace those of the same name", func(s string) error {
 		paths = append(paths, s)
 		return nil
 	})
 	local := flag.Bool("local", false, "the report is of a run with --local")
 	write := flag.Bool("write", false, "with -local, write the pages instead of checking them")
-	again := flag.Bool("again", false, "print the names of targets that aren't as promised, to be asked once more, and nothing else")
+	again := flag.Bool("again", false, "print the flags of verify that ask once more what isn't as promised, and nothing else")
 	flag.Parse()
 	if len(paths) == 0 {
 		paths = []string{"onceline-report/report.json"}
@@ -52,8 +52,8 @@ func run(paths []string, local, write, again bool) error {
 		r = merge(r, next)
 	}
 	if again {
-		for _, name := range broken(r) {
-			fmt.Println(name)
+		for _, arg := range askAgain(r) {
+			fmt.Println(arg)
 		}
 		return nil
 	}
@@ -91,6 +91,12 @@ func merge(r, next *report.Report) *report.Report {
 	if r == nil {
 		return next
 	}
+	for i := range next.Targets {
+		t := &next.Targets[i]
+		if at := slices.IndexFunc(r.Targets, func(o report.Target) bool { return o.Name == t.Name }); at >= 0 {
+			t.Findings = replaced(r.Targets[at].Findings, t.Findings, func(f report.Finding) string { return f.Claim })
+		}
+	}
 	r.Targets = replaced(r.Targets, next.Targets, func(t report.Target) string { return t.Name })
 	r.Soaks = replaced(r.Soaks, next.Soaks, func(k report.Soak) string { return k.Target + ", " + k.Disturbance })
 	r.Databases = replaced(r.Databases, next.Databases, func(d report.Database) string { return d.Name })
@@ -112,23 +118,35 @@ func replaced[T any](old, next []T, name func(T) string) []T {
 	return old
 }
 
-// broken are the names of targets of which an answer isn't as declared, or that
-// couldn't be asked, each once.
-func broken(r *report.Report) []string {
-	var names []string
+// askAgain returns the flags of verify for what isn't as declared: those claims of those
+// targets, and all claims where a target couldn't be asked. None if all is well.
+func askAgain(r *report.Report) []string {
+	var flags, claims []string
+	whole := false
 	for i := range r.Targets {
 		t := &r.Targets[i]
-		if t.Error != "" || slices.ContainsFunc(t.Findings, func(f report.Finding) bool { return f.Verdict.Fails() }) {
-			names = append(names, t.Name)
+		if t.Error != "" {
+			flags, whole = append(flags, "--broker="+t.Name), true
 		}
+		for _, f := range t.Findings {
+			if f.Verdict.Fails() {
+				flags, claims = append(flags, "--broker="+t.Name), append(claims, "--claim="+f.Claim)
+			}
+		}
+	}
+	if len(flags) > 0 {
+		flags = append(flags, "--local", "--embedded=false")
+	}
+	if !whole {
+		flags = append(flags, claims...)
 	}
 	for _, k := range r.Soaks {
 		if k.Verdict != report.Equal && k.Verdict != report.NotApplicable {
-			names = append(names, k.Target)
+			flags = append(flags, "--broker="+k.Target, "--soak", "--disturbance="+k.Disturbance)
 		}
 	}
-	slices.Sort(names)
-	return slices.Compact(names)
+	slices.Sort(flags)
+	return slices.Compact(flags)
 }
 
 func validate(raw []byte) error {

@@ -11,7 +11,7 @@ import (
 // targets, soaks, databases and facts come behind those of the first.
 func TestMerge(t *testing.T) {
 	equal := []report.Finding{{Claim: "settle.answer", Verdict: report.Equal}}
-	weaker := []report.Finding{{Claim: "settle.answer", Verdict: report.Weaker}}
+	weaker := []report.Finding{{Claim: "settle.answer", Verdict: report.Weaker}, {Claim: "settle.stale", Verdict: report.Equal}}
 	first := &report.Report{Targets: []report.Target{{Name: "a", Findings: equal}},
 		Mutants: []report.Mutant{{Name: "m", Killed: true}}, Facts: []report.Fact{{ID: "F-1"}, {ID: "F-3"}}}
 	local := &report.Report{Targets: []report.Target{{Name: "b", Findings: weaker}, {Name: "c", Findings: equal}},
@@ -20,7 +20,7 @@ func TestMerge(t *testing.T) {
 	again := &report.Report{Targets: []report.Target{{Name: "b", Findings: equal}},
 		Soaks: []report.Soak{{Target: "c", Disturbance: "leader killed", Verdict: report.Equal}}}
 	r := merge(merge(nil, first), local)
-	if got := fmt.Sprint(broken(r)); got != "[b c]" {
+	if got := fmt.Sprint(askAgain(r)); got != "[--broker=b --broker=c --claim=settle.answer --disturbance=leader killed --embedded=false --local --soak]" {
 		t.Errorf("broken are %s", got)
 	}
 	r = merge(r, again)
@@ -34,7 +34,16 @@ func TestMerge(t *testing.T) {
 	if fmt.Sprint(names, facts, len(r.Soaks), len(r.Databases), len(r.Mutants)) != "[a b c] [F-1 F-2 F-3] 2 1 1" {
 		t.Errorf("%v %v, %d soaks, %d databases, %d mutants", names, facts, len(r.Soaks), len(r.Databases), len(r.Mutants))
 	}
-	if len(broken(r)) != 0 || r.Summary.Equal != 3 || r.Summary.SoaksKept != 2 {
-		t.Errorf("broken are %v; %+v", broken(r), r.Summary)
+	if len(askAgain(r)) != 0 || r.Summary.Equal != 4 || r.Summary.SoaksKept != 2 {
+		t.Errorf("broken are %v; %+v", askAgain(r), r.Summary)
+	}
+}
+
+// Of a page only that goes unchecked which is said of a further opinion that wasn't asked.
+func TestAsked(t *testing.T) {
+	const kept = "| `localstack-fifo` |\n- `a`: `elasticmq-fifo`\n  - why\n"
+	r := &report.Report{Targets: []report.Target{{Name: "localstack-fifo"}}}
+	if got := asked(r, "| `moto-fifo` |\n- `b`: `moto-fifo`\n  - why\n"+kept); got != kept {
+		t.Errorf("%q", got)
 	}
 }

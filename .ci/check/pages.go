@@ -48,8 +48,29 @@ func sameCounted(a, b string) bool {
 	return counts.ReplaceAllString(a, "") == counts.ReplaceAllString(b, "")
 }
 
+// unasked are the further opinions on SQS that a run has left out, as it may.
+func unasked(r *report.Report) []string {
+	return slices.DeleteFunc([]string{"moto-standard", "moto-fifo", "localstack-standard", "localstack-fifo"}, func(name string) bool {
+		return slices.ContainsFunc(r.Targets, func(t report.Target) bool { return t.Name == name })
+	})
+}
+
+// asked is a page without the lines on those, and what is indented below them.
+func asked(r *report.Report, page string) string {
+	for _, name := range unasked(r) {
+		page = regexp.MustCompile(`(?m)^[|-] .*`+name+`.*\n(  .*\n)*`).ReplaceAllString(page, "")
+	}
+	return page
+}
+
 // pages checks what is made from r, or makes it anew.
 func pages(r *report.Report, path string, write bool) error {
+	if left := unasked(r); len(left) > 0 {
+		if write {
+			return fmt.Errorf("the pages are made from a run of all targets, and this one lacks %s", strings.Join(left, ", "))
+		}
+		fmt.Printf("check: not asked, and their lines of the pages not checked: %s\n", strings.Join(left, ", "))
+	}
 	var errs []error
 	for _, p := range made {
 		errs = append(errs, p.update(r, path, write))
@@ -68,6 +89,7 @@ func (p page) update(r *report.Report, path string, write bool) error {
 		return fmt.Errorf("%s has no place for what is made from a report: %s…%s", p.file, strings.TrimSpace(p.begin), p.end)
 	}
 	now, err := p.make(r)
+	old = asked(r, old)
 	switch {
 	case err != nil:
 		return fmt.Errorf("%s: %w", p.file, err)
