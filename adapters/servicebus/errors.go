@@ -192,6 +192,10 @@ func cancelled(err error) bool {
 func lostConnection(err error) bool {
 	var conn *amqp.ConnError
 	var network net.Error
+	var coded *azservicebus.Error
+	if errors.As(err, &coded) { // which hides its cause
+		return coded.Code == azservicebus.CodeConnectionLost && kindOfCode(coded) == broker.ErrUnavailable
+	}
 	return errors.As(err, &conn) || errors.As(err, &network) || errors.Is(err, io.EOF)
 }
 

@@ -27,6 +27,7 @@ type inbox struct {
 	plain   *azservicebus.Receiver        // either this
 	session *azservicebus.SessionReceiver // or this
 	epoch   *driver.Epoch                 // of a session: the end of its lock or link
+	cut     atomic.Bool                   // a session ended with its link, and not by a word of the service
 	held    atomic.Int32                  // deliveries in the application's hands
 
 	// Of the one caller of Receive, or of Close after it.

@@ -3,6 +3,7 @@ package servicebus
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -311,11 +312,17 @@ func (b *inbox) lockEnd() time.Time {
 // gone back by then, so the session counts as lost, whatever the answer.
 func (r *receiver) inSession(ctx context.Context, b *inbox, request func(context.Context) error) error {
 	at, err := seen(ctx, r.life, request)
-	if at&(sleeping|opening) != 0 {
-		b.epoch.End()
+	if at&(sleeping|opening) == 0 && (cancelled(err) || !lostConnection(err)) {
+		return err
+	}
+	if kindOf(err) != broker.ErrLeaseLost {
+		b.cut.Store(true)
+	}
+	b.epoch.End()
+	if err == nil {
 		return errSessionLost
 	}
-	return err
+	return fmt.Errorf("%w: %w", errSessionLost, err)
 }
 
 // renew renews the lock of a session, for all its deliveries. If that fails for

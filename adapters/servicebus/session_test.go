@@ -342,3 +342,26 @@ func TestSessionIdle(t *testing.T) {
 		}
 	})
 }
+
+// Acks that were taken, and whose answers went with the connection, are all Unknown:
+// not only the one whose renewal finds the session lost.
+func TestSessionCutUnderAcks(t *testing.T) {
+	t.Parallel()
+	n, _, _, p, r := ends(t, ordered)
+	publish(t, p, keyed("a", "k"), keyed("b", "k"), keyed("c", "k"))
+	var acks []broker.Settlement
+	for _, d := range receiveAll(t, r, 3) {
+		acks = append(acks, broker.Settlement{Delivery: &d, Action: broker.Ack})
+	}
+	lost := n.inject(t, fault.Fault{Op: fault.Settle, Kind: fault.LoseResponse, Times: len(acks)})
+	settled := make(chan error, 1)
+	go func() { settled <- r.Settle(t.Context(), acks) }()
+	until(t, "all acks are taken", func() bool { return lost.Hits() == len(acks) })
+	n.Restart(true)
+	wantErr(t, <-settled, broker.ErrUnknownOutcome)
+	for _, s := range acks {
+		if s.Outcome.State != broker.Unknown {
+			t.Errorf("%s: %s, %v", s.Delivery.ID, s.Outcome.State, s.Outcome.Err)
+		}
+	}
+}

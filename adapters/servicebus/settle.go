@@ -335,9 +335,9 @@ func (r *receiver) examine(ctx context.Context, op *driver.Op, h *held, doubtful
 	switch {
 	case err == nil || ctx.Err() != nil:
 		r.conclude(op, doubtful, broker.ErrUnavailable, why)
-	case kindOf(err) == broker.ErrUnavailable && doubtful && !op.Again && lostConnection(err):
-		// The connection died with the settle on its way.
-		r.unanswered(op, err)
+	case doubtful && !op.Again && h.box.cut.Load():
+		// Link or connection died with the settle on its way, whoever found that out.
+		r.unanswered(op, why)
 	default:
 		r.lost(op, errSessionLost)
 	}
