@@ -107,7 +107,11 @@ func (r *groupReceiver) commitOnce(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return r.committed(req, resp, sent, parts)
+		err = r.committed(req, resp, sent, parts)
+		if r.taken == nil && err == nil && !r.conn.opts.NextGen && resp.Version >= commitsByTopicID {
+			r.cl.ForceRebalance() // fenced: join again at once, as franz-go does after a commit of its own
+		}
+		return err
 	}
 	ctx = kgo.PreCommitFnContext(ctx, func(req *kmsg.OffsetCommitRequest) error { return r.stillOurs(req, parts) })
 	var failed error

@@ -36,7 +36,7 @@ func TestFifoReusesItsRoom(t *testing.T) {
 
 // What is fetched is taken over between two calls, so that a batch isn't cut short
 // where a poll ended.
-func TestGroupBatchSpansPolls(t *testing.T) {
+func TestGroupPollsAhead(t *testing.T) {
 	t.Parallel()
 	const batch = minPoll * 3 / 4
 	c, _ := cluster(t, 1)

@@ -33,7 +33,7 @@ func localKafka(p Progress) []conformance.Target {
 		"group.share.initialize.retry.interval.ms": "2000",
 		"offsets.commit.timeout.ms":                "2000",
 	}
-	// Three nodes at once on a busy machine miss the short sessions by which
+	// Nodes on a busy machine miss the short sessions by which
 	// localstack makes restarts quick. These are Kafka's own, and more.
 	patient := map[string]string{"broker.session.timeout.ms": "9000", "controller.quorum.fetch.timeout.ms": "5000"}
 	config := map[string]string{
@@ -42,12 +42,13 @@ func localKafka(p Progress) []conformance.Target {
 		"transaction.abort.timed.out.transaction.cleanup.interval.ms": "500",
 	}
 	maps.Copy(config, lock)
+	maps.Copy(config, patient)
 	one := kafkaServer(p, "kafka", localstack.KafkaConfig(config))
 	// Killed under load beside the groups of others, a new group of this protocol was seen
 	// to be unknown afterwards, and whoever joined it to get nothing for 40 s.
 	consumer := kafkaServer(p, "kafka-848", localstack.KafkaConfig(config))
 	first := kafkaServer(p, "kafka-tv1", localstack.KafkaConfig(config), localstack.KafkaTransactionVersion(1))
-	three := kafkaServer(p, "kafka-3", localstack.KafkaConfig(config), localstack.KafkaConfig(patient), localstack.KafkaBrokers(3))
+	three := kafkaServer(p, "kafka-3", localstack.KafkaConfig(config), localstack.KafkaBrokers(3))
 	return []conformance.Target{
 		onKafka(one, kafkaGroupTarget("kafka-group-local"), "?mode=group"+session),
 		onKafka(consumer, kafkaGroupTarget("kafka-group-848-local"), "?mode=group&protocol=consumer"),
