@@ -24,6 +24,7 @@ type echo struct {
 	wg     sync.WaitGroup
 
 	mu       sync.Mutex
+	closed   bool
 	restarts int
 	from     net.Listener
 	conns    map[net.Conn]struct{}
@@ -46,8 +47,11 @@ func (e *echo) Serve(l net.Listener) error {
 			return err
 		}
 		e.mu.Lock()
+		if e.closed { // Close waits already
+			e.mu.Unlock()
+			return c.Close()
+		}
 		e.conns[c] = struct{}{}
-		e.mu.Unlock()
 		e.wg.Go(func() {
 			defer c.Close()
 			for lines := bufio.NewScanner(c); lines.Scan(); {
@@ -59,6 +63,7 @@ func (e *echo) Serve(l net.Listener) error {
 				}
 			}
 		})
+		e.mu.Unlock()
 	}
 }
 
@@ -80,6 +85,7 @@ func (e *echo) cut() {
 func (e *echo) Close(ctx context.Context) error {
 	e.clock.Close()
 	e.mu.Lock()
+	e.closed = true
 	var err error
 	if e.from != nil { // it may have been closed before it served
 		err = e.from.Close()
