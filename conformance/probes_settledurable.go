@@ -38,7 +38,7 @@ func probeSettleDurable(ctx context.Context, b *Bench) error {
 	// more of them.
 	kills, stock := 1, 30
 	if b.Target.Boundary.Entries[boundary.SettleDurable].Declared == boundary.Redelivered {
-		kills, stock = attempts, 120
+		kills, stock = 7, 120
 	}
 	total := 0
 	for range kills {

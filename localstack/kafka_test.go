@@ -252,8 +252,10 @@ func TestKafkaShareFaults(t *testing.T) {
 	lost := inject(t, e, localstack.Fault{Op: localstack.Settle, Kind: localstack.LoseResponse, Match: "sg", Times: 1, Cut: true})
 	got().Ack(kgo.AckAccept)
 	t.Log("ack response lost:", flush())
-	if err := lost.WaitApplied(t.Context()); err != nil {
-		t.Fatal(err)
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	if err := lost.WaitApplied(ctx); err != nil {
+		t.Fatalf("after %d hits: %v", lost.Hits(), err)
 	}
 	counts(t, lost, 1, 1, 0)
 }

@@ -176,7 +176,7 @@ func TestCaseLookAlikeHeaders(t *testing.T) {
 // nats-io/nats.go#1929: the lease ran while messages waited in a prefetch buffer.
 func TestCaseNoPrefetch(t *testing.T) {
 	t.Parallel()
-	c, e, p, r := ends(t, func(e *broker.Entity) { e.Lease = 300 * time.Millisecond })
+	c, e, p, r := ends(t, func(e *broker.Entity) { e.Lease = 2 * time.Second })
 	publish(t, p, messages(5, "m")...)
 	for i := range 5 {
 		d := receiveOne(t, r)
@@ -186,7 +186,7 @@ func TestCaseNoPrefetch(t *testing.T) {
 		if n := pendingAcks(t, c, e); n != 1 {
 			t.Errorf("%d are out, want the one that was asked for", n)
 		}
-		<-time.After(150 * time.Millisecond) // the handler's work
+		<-time.After(600 * time.Millisecond) // the handler's work: more than a lease before the last one
 		ack(t, *d)
 	}
 }
