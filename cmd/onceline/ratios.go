@@ -37,7 +37,7 @@ hits both, with its 95 % interval by order statistics. What takes long, to fill 
 a day, is done fewer times; N says how often.
 
 With --quick days are dropped twice instead of six times, and what is measured is held to
-a gate a tenth beside the promise, and measured again where it misses that.
+a gate a tenth beside the promise, and measured again where its whole interval misses that.
 
 Exit codes: 0 all promises are kept; 1 one isn't; 2 a wrong command line; 3 something could
 not be measured, as without a server.`,

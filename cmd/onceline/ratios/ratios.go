@@ -193,7 +193,7 @@ func (m *measurement[B]) once(ctx context.Context, o *Options, b B) Result {
 	default:
 		r.N, r.Detail = len(s.values), s.detail
 		r.Median, r.Low, r.High = paired.Interval(s.values)
-		r.Kept = m.Met(r.Median, o.Quick)
+		r.Kept = r.kept(o.Quick)
 	}
 	return r
 }
@@ -260,3 +260,12 @@ func pairs(ctx context.Context, n, parts int, base, ours way) (sample, error) {
 }
 
 func per(d time.Duration, messages int) float64 { return d.Seconds() / float64(messages) }
+
+// kept reports whether the median is as promised. A gate fails what surely is beside it,
+// by both ends of the interval, as those of the adapters on real servers do.
+func (r Result) kept(gate bool) bool {
+	if gate && !r.Exact && r.N >= paired.Pairs { // fewer have no interval to speak of
+		return r.Met(r.Low, true) || r.Met(r.High, true)
+	}
+	return r.Met(r.Median, gate)
+}

@@ -148,3 +148,12 @@ func TestPromises(t *testing.T) {
 		seen[p.Name] = true
 	}
 }
+
+func TestGateGoesByTheInterval(t *testing.T) {
+	for high, want := range map[float64]bool{13.4: false, 13.6: true, 16: true} {
+		r := Result{Promise: Promise{Bound: 15}, N: 20, Low: 12, Median: 13, High: high}
+		if r.kept(true) != want || r.kept(false) {
+			t.Errorf("up to %v: gate %v, promise %v", high, r.kept(true), r.kept(false))
+		}
+	}
+}
