@@ -33,7 +33,7 @@ func localKafka(p Progress) []conformance.Target {
 		"group.share.initialize.retry.interval.ms": "2000",
 		"offsets.commit.timeout.ms":                "2000",
 	}
-	// Nodes on a busy machine miss the short sessions by which
+	// Three nodes, and perhaps one too, on a busy machine miss the short sessions by which
 	// localstack makes restarts quick. These are Kafka's own, and more.
 	patient := map[string]string{"broker.session.timeout.ms": "9000", "controller.quorum.fetch.timeout.ms": "5000"}
 	config := map[string]string{
