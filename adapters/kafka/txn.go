@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -33,11 +34,22 @@ type transactor struct {
 	prod  *producer
 	epoch bool // each transaction raises the producer's epoch: transaction.version 2 (KAF-F-18)
 	scope broker.Scope
+	asked *epochRequests
 
 	mu     sync.Mutex
 	open   *transaction
 	fenced error // why this holder is of no use any more
 	dirty  bool  // the client has to give up the last transaction before the next
+}
+
+// epochRequests counts how often a client has asked for a new epoch.
+type epochRequests struct{ atomic.Int64 }
+
+// OnBrokerWrite is kgo.HookBrokerWrite's.
+func (n *epochRequests) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
+	if key == kmsg.InitProducerID.Int16() {
+		n.Add(1)
+	}
 }
 
 // OpenTransactor is driver.Transacting's.
@@ -56,12 +68,13 @@ func (c *conn) OpenTransactor(ctx context.Context, id string, o broker.Transacto
 	if err != nil {
 		return nil, broker.Errorf(kindOf(err, broker.ErrUnavailable), err, "open transactor %s", id)
 	}
-	own := append(versionsFor(raises), kgo.TransactionalID(id), kgo.TransactionTimeout(o.Timeout))
+	asked := new(epochRequests)
+	own := append(versionsFor(raises), kgo.TransactionalID(id), kgo.TransactionTimeout(o.Timeout), kgo.WithHooks(asked))
 	prod, err := c.newProducer(own...)
 	if err != nil {
 		return nil, err
 	}
-	t := &transactor{conn: c, id: id, prod: prod, epoch: raises, scope: broker.Scope{
+	t := &transactor{conn: c, id: id, prod: prod, epoch: raises, asked: asked, scope: broker.Scope{
 		Publishes: true, Settles: c.opts.Mode == Group, Atomic: true, Isolated: true, Fences: true, Resolves: true, Prepares: true,
 		Timeout: o.Timeout, Limit: limit, Note: scopeNote(c.opts.Mode, raises),
 	}}

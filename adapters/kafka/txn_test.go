@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/localstack"
 )
@@ -141,35 +143,46 @@ func sameByKey(ds []broker.Delivery, want []string) bool {
 	return slices.Equal(all, want)
 }
 
+// lostCommits are the two ways in which a commit gets no answer.
+var lostCommits = map[string]localstack.Fault{
+	"applied":     {Kind: localstack.LoseResponse, API: "EndTxn", Cut: true},
+	"not applied": {Kind: localstack.LoseRequest, API: "EndTxn", Cut: true},
+}
+
+// unanswered moves what is in hand by a transaction whose commit meets a fault, which
+// lasts until it is removed.
+func (m *moved) unanswered(t *testing.T, f localstack.Fault) (broker.Transaction, *localstack.Injection) {
+	t.Helper()
+	tx := begin(t, m.x)
+	publishIn(t, tx, m.out, messages(len(m.ds), 10)...)
+	ackIn(t, tx, m.ds...)
+	f.Match = "x-" + m.in
+	lost := m.Inject(f)
+	ctx, cancel := context.WithTimeout(t.Context(), mustCome)
+	defer cancel()
+	go func() { // it ends only after the broker has (not) applied it
+		if f.Kind == localstack.LoseResponse {
+			_ = lost.WaitApplied(ctx)
+		} else {
+			_ = lost.WaitHit(ctx)
+		}
+		cancel()
+	}()
+	if o, err := tx.Commit(ctx); o.State != broker.Unknown || !errors.Is(err, broker.ErrUnknownOutcome) {
+		t.Fatalf("a commit without an answer: %v, %v", o.State, err)
+	}
+	return tx, lost
+}
+
 // The answer to the commit is lost: found out by asking, either way (twmb/franz-go#930).
 func TestTxnCommitUnknown(t *testing.T) {
-	for name, f := range map[string]localstack.Fault{
-		"applied":     {Kind: localstack.LoseResponse, API: "EndTxn", Cut: true},
-		"not applied": {Kind: localstack.LoseRequest, API: "EndTxn", Cut: true},
-	} {
+	for name, f := range lostCommits {
 		t.Run(name, func(t *testing.T) {
 			onStages(t, func(t *testing.T, s *stage) {
 				m := move(t, s, 2)
-				tx := begin(t, m.x)
-				publishIn(t, tx, m.out, messages(2, 10)...)
-				ackIn(t, tx, m.ds...)
-				f := f
-				f.Match = "x-" + m.in
-				lost := s.Inject(f)
-				ctx, cancel := context.WithCancel(t.Context())
-				defer cancel()
-				go func() { // it ends only after the broker has (not) applied it
-					if f.Kind == localstack.LoseResponse {
-						_ = lost.WaitApplied(ctxOf(t, mustCome))
-					} else {
-						_ = lost.WaitHit(ctxOf(t, mustCome))
-					}
-					cancel()
-				}()
-				o, err := tx.Commit(ctx)
-				if o.State != broker.Unknown || !errors.Is(err, broker.ErrUnknownOutcome) {
-					t.Fatalf("a commit without an answer: %v, %v", o.State, err)
-				}
+				// What else may end it is TestTxnCommitUnknownThenRenewed's.
+				renewal := s.Inject(localstack.Fault{Kind: localstack.LoseRequest, API: "InitProducerID", Match: "x-" + m.in, Cut: true})
+				tx, lost := m.unanswered(t, f)
 				if _, err := m.x.Begin(t.Context()); !errors.Is(err, broker.ErrUnknownOutcome) {
 					t.Errorf("begin before it is resolved: %v", err)
 				}
@@ -183,6 +196,7 @@ func TestTxnCommitUnknown(t *testing.T) {
 				if o, err := tx.Resolve(ctxOf(t, mustCome)); o.State != broker.Confirmed {
 					t.Fatalf("resolved: %v, %v", o.State, err)
 				}
+				renewal.Remove()
 				wantStates(t, settle(t, m.rcv, broker.Ack, m.ds...), broker.Confirmed)
 				m.stands(t, 2)
 				s.committed(t, m.out, 2)
@@ -196,35 +210,47 @@ func TestTxnCommitUnknown(t *testing.T) {
 	}
 }
 
-// The answer is lost, and before anybody asks the ID is opened elsewhere. The
-// coordinator has forgotten the transaction then; the log hasn't.
-func TestTxnCommitUnknownThenFenced(t *testing.T) {
-	for name, kind := range map[string]localstack.Fault{
-		"applied":     {Kind: localstack.LoseResponse, API: "EndTxn", Cut: true},
-		"not applied": {Kind: localstack.LoseRequest, API: "EndTxn", Cut: true},
-	} {
+// The answer is lost, and before anybody asks franz-go gets itself a new epoch. That ends
+// the transaction, and is no other holder.
+func TestTxnCommitUnknownThenRenewed(t *testing.T) {
+	for name, f := range lostCommits {
 		t.Run(name, func(t *testing.T) {
 			onStages(t, func(t *testing.T, s *stage) {
 				m := move(t, s, 2)
-				tx := begin(t, m.x)
-				publishIn(t, tx, m.out, messages(2, 10)...)
-				ackIn(t, tx, m.ds...)
-				kind := kind
-				kind.Match = "x-" + m.in
-				lost := s.Inject(kind)
-				ctx, cancel := context.WithCancel(t.Context())
-				defer cancel()
-				go func() {
-					if kind.Kind == localstack.LoseResponse {
-						_ = lost.WaitApplied(ctxOf(t, mustCome))
-					} else {
-						_ = lost.WaitHit(ctxOf(t, mustCome))
-					}
-					cancel()
-				}()
-				if o, err := tx.Commit(ctx); !errors.Is(err, broker.ErrUnknownOutcome) {
-					t.Fatalf("%v, %v", o, err)
+				tx, lost := m.unanswered(t, f)
+				lost.Remove()
+				var cl *kgo.Client
+				if !m.x.As(&cl) {
+					t.Fatal("no client")
 				}
+				eventually(t, "a new epoch", func() bool {
+					_, _, err := cl.ProducerID(ctxOf(t, mustCome))
+					return err == nil
+				})
+				state, kind, visible := broker.Confirmed, error(nil), 3
+				if name == "not applied" {
+					state, kind, visible = broker.LeaseLost, broker.ErrAborted, 1
+				}
+				if o, err := tx.Resolve(ctxOf(t, mustCome)); o.State != state || !errors.Is(err, kind) {
+					t.Fatalf("resolved: %v, %v", o.State, err)
+				}
+				tx = begin(t, m.x)
+				publishIn(t, tx, m.out, messages(1, 12)...)
+				commitTx(t, tx, broker.Confirmed)
+				s.committed(t, m.out, visible)
+			})
+		})
+	}
+}
+
+// The answer is lost, and before anybody asks the ID is opened elsewhere. The
+// coordinator has forgotten the transaction then; the log hasn't.
+func TestTxnCommitUnknownThenFenced(t *testing.T) {
+	for name, f := range lostCommits {
+		t.Run(name, func(t *testing.T) {
+			onStages(t, func(t *testing.T, s *stage) {
+				m := move(t, s, 2)
+				tx, lost := m.unanswered(t, f)
 				lost.Remove()
 				other := s.open(t, s.dial(t), "x-"+m.in)
 				next := begin(t, other)

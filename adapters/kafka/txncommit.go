@@ -20,6 +20,7 @@ type transaction struct {
 
 	mu     sync.Mutex
 	proof  proof // where to look for what became of it
+	asked  int64 // of the transactor, as the proof was made
 	inputs map[*groupReceiver]*inputs
 	alone  bool // committed as plain offsets: nothing was published
 }
@@ -42,6 +43,7 @@ func (x *transaction) identify(ctx context.Context) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.proof.ID, x.proof.Producer, x.proof.Epoch, x.proof.Raises = x.t.id, id, epoch, x.t.epoch
+	x.asked = x.t.asked.Load()
 	return nil
 }
 
@@ -102,11 +104,20 @@ func (x *transaction) Resolve(ctx context.Context) broker.Outcome {
 	return x.resolve(ctx, nil)
 }
 
+// errRenewed stands for the refusal of an epoch that the client itself may have ended.
+// After a commit without an answer franz-go asks for a new one as soon as any of its
+// goroutines looks at the ID. Whether somebody else holds it shows in that answer, which
+// clear takes in.
+var errRenewed = errors.New("the client has asked for a new epoch")
+
 func (x *transaction) resolve(ctx context.Context, first error) broker.Outcome {
 	x.mu.Lock()
-	p := x.proof
+	p, asked := x.proof, x.asked
 	x.mu.Unlock()
 	done, err := endAs(ctx, x.t.prod.cl, x.t.conn, p, true)
+	if done != undecided && fencedProducer(err) && x.t.asked.Load() != asked {
+		err = errRenewed
+	}
 	switch {
 	case done == doneCommit:
 		x.finish(true)
