@@ -16,36 +16,36 @@ import (
 // or the sessions. Without that a message would stay locked for the rest of its
 // lock. It returns an error if something could not be given back.
 func (r *receiver) Close(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, closeGrace)
-	defer cancel()
-	defer r.end()
 	r.close()
 	r.mu.Lock()
+	r.shut = true
 	if r.cancel != nil {
 		r.cancel()
 	}
 	r.mu.Unlock()
-	stuck := false
-	select {
-	case r.receiving <- struct{}{}:
-		r.dropAccept()
-	case <-ctx.Done(): // Receive is in a write
-		stuck = true
+	defer r.cancelSettles()
+	return r.c.closings.do(ctx, "receiver of "+r.name, r.windUp)
+}
+
+func (r *receiver) cancelSettles() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, s := range r.calls {
+		s.cancel()
 	}
+}
+
+// windUp is that part of Close which waits.
+func (r *receiver) windUp(ctx context.Context) error {
+	defer r.end()
+	defer context.AfterFunc(ctx, func() {
+		r.cancelSettles()
+		r.end()
+	})()
+	r.receiving <- struct{}{}
+	r.dropAccept()
 	r.idle.Stop()
 	r.lap.Stop()
-	r.mu.Lock()
-	r.shut = true
-	r.mu.Unlock()
-	stop := context.AfterFunc(ctx, func() {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		for _, s := range r.calls {
-			s.cancel()
-		}
-		r.end()
-	})
-	defer stop()
 	r.settles.Wait()
 	err := r.giveBack(ctx)
 	r.mu.Lock()
@@ -61,7 +61,7 @@ func (r *receiver) Close(ctx context.Context) error {
 		if b.epoch != nil {
 			b.epoch.End()
 		}
-		wait.Go(func() { errs[i] = r.detach(ctx, b, stuck) })
+		wait.Go(func() { errs[i] = r.detach(ctx, b) })
 	}
 	wait.Wait()
 	r.mu.Lock()
@@ -128,11 +128,10 @@ func (r *receiver) abandonAll(ctx context.Context, ops []driver.Op) error {
 // detach closes a link. Messages that were asked for may arrive until the service
 // has taken note of that: they come to a pull that runs meanwhile, for afterwards
 // the SDK has no way to them, and are given back by their lock token. The lock of
-// a session covers them, and ends with its link. A Receive that is stuck has its own
-// pull.
-func (r *receiver) detach(ctx context.Context, b *inbox, stuck bool) error {
+// a session covers them, and ends with its link.
+func (r *receiver) detach(ctx context.Context, b *inbox) error {
 	b.stop()
-	if stuck || b.session != nil || b.credits <= 0 {
+	if b.session != nil || b.credits <= 0 {
 		return r.closed(b.in.Close(ctx))
 	}
 	in := &entry{Context: ctx, entered: make(chan struct{})}

@@ -12,9 +12,6 @@ import (
 	"github.com/onceline/onceline/broker/driver"
 )
 
-// closeGrace bounds what a Close waits for where its context doesn't.
-const closeGrace = 5 * time.Second
-
 // New returns a connection that uses a client which the caller holds and goes on
 // owning: Close leaves it open. New doesn't touch the network. Without
 // [AdminClient], Ensure and Delete are broker.ErrUnsupported. Options that belong
@@ -35,7 +32,7 @@ func New(client *azservicebus.Client, opts ...Option) (broker.Conn, error) {
 	if o.makes {
 		return nil, broker.Errorf(broker.ErrInvalid, nil, "servicebus: an option for the making of a client, and the client exists already")
 	}
-	return driver.New(&conn{client: client, admin: o.admin, opts: o}), nil
+	return driver.New(&conn{client: client, admin: o.admin, opts: o, closings: newClosings()}), nil
 }
 
 // conn is the driver.Conn.
@@ -45,7 +42,8 @@ type conn struct {
 	opts   options
 	wires  *wires // not nil: the client is ours to close
 
-	closed sync.Once
+	closings *closings
+	closed   sync.Once
 }
 
 // Now implements driver.Clock.
@@ -65,13 +63,13 @@ func (c *conn) As(target any) bool {
 }
 
 func (c *conn) Close(ctx context.Context) error {
-	if c.wires == nil {
-		return nil
-	}
 	var err error
 	c.closed.Do(func() {
 		ctx, cancel := context.WithTimeout(ctx, closeGrace)
 		defer cancel()
+		if c.closings.finish(ctx); c.wires == nil {
+			return
+		}
 		// The SDK's last frames may go into a black hole: then the sockets are taken
 		// away from it.
 		stop := context.AfterFunc(ctx, c.wires.cut)

@@ -121,6 +121,22 @@ func TestCloseGivesBack(t *testing.T) {
 	}
 }
 
+// What a Close has no time for is done behind it, and costs no other link anything.
+func TestCloseGoesOnWithoutItsCaller(t *testing.T) {
+	t.Parallel()
+	_, c, e, p, r := ends(t, func(e *broker.Entity) { e.Lease = maxLock })
+	gone, cancel := context.WithCancel(t.Context())
+	cancel()
+	for round := range 10 {
+		publish(t, p, messages(5, fmt.Sprint(round, "-"))...)
+		receiveAll(t, r, 5)
+		_ = r.Close(gone)
+		_ = publisherOf(t, c, e.Topic).Close(gone)
+		r = receiverOf(t, c, e.Subscription)
+		ack(t, receiveAll(t, r, 5)...)
+	}
+}
+
 // Messages that come while a receiver with open credit closes are given back.
 func TestCloseUnderTraffic(t *testing.T) {
 	t.Parallel()

@@ -136,7 +136,9 @@
 // and so is dead-lettering a dead letter. Extend renews by the entity's own lock
 // duration, whatever Delay is asked for.
 //
-// Close gives back what is in hand, at the cost of an attempt each.
+// Close gives back what is in hand, at the cost of an attempt each. Where its context
+// ends first it says so, and the closing goes on: for 5 s at most, and not beyond the
+// connection's.
 //
 // # Raw access
 //

@@ -145,13 +145,7 @@ func (r *receiver) adopt(b *inbox) {
 
 // discard closes something of the SDK in the background: its peer may be gone.
 func (r *receiver) discard(in interface{ Close(context.Context) error }) {
-	r.reapers.Do(func() { r.bury(in) })
-}
-
-func (r *receiver) bury(in interface{ Close(context.Context) error }) {
-	ctx, cancel := context.WithTimeout(r.life, closeGrace)
-	defer cancel()
-	_ = in.Close(ctx) // nothing is expected of it any more
+	r.reapers.Do(func() { r.c.closings.bury(in) })
 }
 
 func (r *receiver) Receive(ctx context.Context, max int, out *driver.Batch) error {

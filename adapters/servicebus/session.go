@@ -205,7 +205,7 @@ func (r *receiver) dropAccept() {
 	a.cancel()
 	r.reapers.Do(func() {
 		if <-a.done; a.box != nil {
-			r.bury(a.box.in)
+			r.c.closings.bury(a.box.in)
 		}
 	})
 }
@@ -297,7 +297,7 @@ func (r *receiver) letGo(b *inbox) {
 	r.mu.Unlock()
 	r.reapers.Do(func() {
 		b.stop()
-		r.bury(b.in)
+		r.c.closings.bury(b.in)
 	})
 }
 
