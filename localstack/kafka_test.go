@@ -3,12 +3,10 @@ package localstack_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"os"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -196,64 +194,57 @@ func setEarliest(t *testing.T, cl *kgo.Client, group string) {
 	}
 }
 
+// Each fault has a group of its own: a request that is refused on its way leaves the
+// broker's share session an epoch behind, and the broker itself refuses the next.
 func TestKafkaShareFaults(t *testing.T) {
 	e := startKafka(t)
 	cl := kafkaClient(t, e.URL())
-	setEarliest(t, cl, "sg")
-	for n := range 4 {
-		if err := produce(t, cl, "a", fmt.Sprint(n)); err != nil {
-			t.Fatal(err)
-		}
+	if err := produce(t, cl, "a", "1"); err != nil {
+		t.Fatal(err)
 	}
-	var mu sync.Mutex
-	var results []error
-	share := kafkaClient(t, e.URL(), kgo.ShareGroup("sg"), kgo.ConsumeTopics("a"), kgo.ShareMaxRecordsStrict(), kgo.ShareMaxRecords(1),
-		kgo.ShareAckCallback(func(_ *kgo.Client, rs kgo.ShareAckResults) {
-			mu.Lock()
-			defer mu.Unlock()
-			for _, r := range rs {
-				results = append(results, r.Err)
-			}
-		}))
-	flush := func() []error {
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	ack := func(group string) error {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-		defer cancel()
-		if err := share.FlushAcks(ctx); err != nil {
-			t.Log("flush:", err)
-		}
-		mu.Lock()
-		defer mu.Unlock()
-		r := results
-		results = nil
-		return r
-	}
-	got := func() *kgo.Record {
-		t.Helper()
+		setEarliest(t, cl, group)
+		result := make(chan error, 1)
+		share := kafkaClient(t, e.URL(), kgo.ShareGroup(group), kgo.ConsumeTopics("a"), kgo.FetchMaxWait(50*time.Millisecond),
+			kgo.ShareAckCallback(func(_ *kgo.Client, rs kgo.ShareAckResults) {
+				select {
+				case result <- rs.Error():
+				default:
+				}
+			}))
+		defer share.Close()
 		rs := poll(t, share, 5*time.Second)
 		if len(rs) != 1 {
-			t.Fatalf("%d records", len(rs))
+			t.Fatalf("%s: %d records", group, len(rs))
 		}
-		return rs[0]
+		rs[0].Ack(kgo.AckAccept)
+		if err := share.FlushAcks(ctx); err != nil {
+			t.Fatalf("%s: %v", group, err)
+		}
+		select {
+		case err := <-result:
+			return err
+		case <-ctx.Done():
+			t.Fatalf("%s: no result of the ack", group)
+			return nil
+		}
 	}
 
-	got().Ack(kgo.AckAccept)
-	if r := flush(); len(r) != 1 || r[0] != nil {
-		t.Fatalf("ack: %v", r)
+	if err := ack("plain"); err != nil {
+		t.Fatalf("ack: %v", err)
 	}
-	for match, code := range map[string]int16{"sg": kerr.InvalidRecordState.Code, "a": kerr.InvalidRecordState.Code} {
-		refused := inject(t, e, localstack.Fault{Op: localstack.Settle, Kind: localstack.Error, Code: int(code), Match: match, Times: 1})
-		got().Ack(kgo.AckAccept)
-		if r := flush(); len(r) != 1 || !errors.Is(r[0], kerr.InvalidRecordState) {
-			t.Fatalf("refused ack: %v", r)
+	for group, match := range map[string]string{"by-group": "by-group", "by-topic": "a"} {
+		refused := inject(t, e, localstack.Fault{Op: localstack.Settle, Kind: localstack.Error, Code: int(kerr.InvalidRecordState.Code), Match: match, Times: 1})
+		if err := ack(group); !errors.Is(err, kerr.InvalidRecordState) {
+			t.Fatalf("refused ack: %v", err)
 		}
 		counts(t, refused, 1, 0, 0)
 	}
-	lost := inject(t, e, localstack.Fault{Op: localstack.Settle, Kind: localstack.LoseResponse, Match: "sg", Times: 1, Cut: true})
-	got().Ack(kgo.AckAccept)
-	t.Log("ack response lost:", flush())
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
+	lost := inject(t, e, localstack.Fault{Op: localstack.Settle, Kind: localstack.LoseResponse, Match: "lost", Times: 1, Cut: true})
+	t.Log("ack response lost:", ack("lost"))
 	if err := lost.WaitApplied(ctx); err != nil {
 		t.Fatalf("after %d hits: %v", lost.Hits(), err)
 	}
