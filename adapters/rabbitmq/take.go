@@ -1,0 +1,226 @@
+package rabbitmq
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/broker/driver"
+)
+
+// haul is what one turn of consume and cancel brought.
+type haul struct {
+	items []held
+	since time.Time // the earliest that the broker can have handed them over
+	err   error
+}
+
+// take makes one turn. passed reports that the caller waits no longer and the
+// token has gone to the goroutine that ends the turn.
+func (r *receiver) take(ctx context.Context, c *channel, most int, out *driver.Batch) (passed bool, err error) {
+	hauls := make(chan haul)
+	left := make(chan struct{})
+	begun := r.c.consume.tasks.Go(func() {
+		h := r.turn(ctx, c, most)
+		select {
+		case hauls <- h:
+		case <-left:
+			r.keep(&kept{c: c, h: h})
+			<-r.token
+		}
+	})
+	if !begun {
+		return false, r.closed()
+	}
+	select {
+	case h := <-hauls:
+		return false, r.hand(c, h, out)
+	case <-ctx.Done():
+	case <-r.closing:
+	}
+	t := time.NewTimer(giveUp)
+	defer t.Stop()
+	select {
+	case h := <-hauls:
+		if ctx.Err() == nil { // closing: nobody wants them
+			c.giveBack(h.items)
+			return false, r.closed()
+		}
+		return false, r.hand(c, h, out)
+	case <-t.C:
+	}
+	close(left)
+	if ctx.Err() == nil {
+		return true, r.closed()
+	}
+	return true, context.Cause(ctx)
+}
+
+// kept is a haul that came when its Receive had left.
+type kept struct {
+	c     *channel
+	h     haul
+	timer *time.Timer
+}
+
+// keep keeps a haul for the next Receive, for a while. The caller holds the token.
+func (r *receiver) keep(k *kept) {
+	switch {
+	case len(k.h.items) == 0:
+	case closed(r.closing):
+		k.c.giveBack(k.h.items)
+	default:
+		r.kept = k
+		k.timer = time.AfterFunc(keepFor, func() {
+			select {
+			case r.token <- struct{}{}:
+			case <-r.closing: // Close gives it back
+				return
+			}
+			if r.kept == k {
+				r.giveKept()
+			}
+			<-r.token
+		})
+	}
+}
+
+// giveKept gives back what is kept. The caller holds the token.
+func (r *receiver) giveKept() {
+	if k := r.kept; k != nil {
+		k.timer.Stop()
+		r.kept = nil
+		k.c.giveBack(k.h.items) // an ended channel's are the broker's already
+	}
+}
+
+// handKept puts what is kept into the batch, at most so many, and returns their number.
+// The caller holds the token.
+func (r *receiver) handKept(k *kept, most int, out *driver.Batch) int {
+	k.timer.Stop()
+	r.kept = nil
+	n := min(most, len(k.h.items))
+	rest := k.h
+	rest.items = k.h.items[n:]
+	k.h.items = k.h.items[:n:n]
+	if err := r.hand(k.c, k.h, out); err != nil {
+		return out.Len() // its channel is gone: the call goes on with another one
+	}
+	r.keep(&kept{c: k.c, h: rest})
+	return n
+}
+
+// turn is qos, consume, wait, cancel. It ends when the broker has answered the
+// cancel: before the answer all comes that the queue had for the consumer, and
+// after it nothing. So the cancel goes out with the first message, and nobody
+// waits for a rest that isn't there.
+func (r *receiver) turn(ctx context.Context, c *channel, most int) (h haul) {
+	most = min(most, 65535)
+	if c.qos != most {
+		if err := c.ch.Qos(most, 0, false); err != nil {
+			h.err = c.broken(err)
+			return h
+		}
+		c.qos = most
+	}
+	r.count++
+	tag := "onceline-" + strconv.Itoa(r.count)
+	begin := time.Now()
+	in, err := c.ch.Consume(r.queue, tag, false, false, false, false, nil)
+	if err != nil {
+		h.err = c.broken(err)
+		return h
+	}
+	trip := time.Since(begin)
+	over := false
+	select {
+	case d, open := <-in:
+		if over = !open; !over {
+			h.since = r.c.now().Add(-trip)
+			h.items = append(make([]held, 0, min(most, max(r.size, 8))), held{d, c})
+		}
+	case <-ctx.Done():
+	case <-r.closing:
+	}
+	if over { // by the broker: the queue or the channel has gone
+		h.err = c.over()
+		return h
+	}
+	if err := c.ch.Cancel(tag, false); err != nil {
+		_ = c.ch.Close() // or the deliveries might never end; an error means that it is closed
+		h.err = c.broken(err)
+	}
+	for d := range in { // ends with the cancel's answer, or the channel
+		if h.since.IsZero() {
+			h.since = r.c.now().Add(-trip)
+		}
+		h.items = append(h.items, held{d, c})
+	}
+	r.size = len(h.items)
+	return h
+}
+
+// errChannelOver is the end of a channel, or of a consumer by the broker.
+var errChannelOver = errors.New("the consumer has ended")
+
+// broken is the error of a call on a channel. A channel that has ended is
+// replaced, and whether the queue is there still is found out then; a refusal that
+// would come again is not.
+func (c *channel) broken(err error) error {
+	var reply *amqp.Error
+	if errors.As(err, &reply) {
+		switch reply.Code {
+		case amqp.AccessRefused, amqp.NotAllowed, amqp.ResourceLocked, amqp.NotImplemented:
+			return err
+		}
+	}
+	if c.alive() {
+		return err
+	}
+	return errors.Join(errChannelOver, err)
+}
+
+// over is why deliveries ended without a cancel of ours.
+func (c *channel) over() error {
+	if c.alive() {
+		// The broker has cancelled the consumer. Whether the queue is there still
+		// is found out by a new channel.
+		_ = c.ch.Close() // an error means that it is closed
+	}
+	<-c.ended
+	return errors.Join(errChannelOver, c.cause)
+}
+
+// hand puts a haul into the batch.
+func (r *receiver) hand(c *channel, h haul, out *driver.Batch) error {
+	if len(h.items) == 0 {
+		return h.err
+	}
+	s := &slab{items: h.items}
+	if r.lease > 0 {
+		s.lease = h.since.Add(r.lease)
+	}
+	if !c.keep(s) {
+		return errors.Join(errChannelOver, h.err) // they are the broker's again
+	}
+	out.Grow(out.Len() + len(h.items))
+	for i := range h.items {
+		r.add(&s.items[i], s.lease, out)
+	}
+	return h.err
+}
+
+func (r *receiver) add(x *held, lease time.Time, out *driver.Batch) {
+	d, token := out.Add()
+	decode(&d.Message, &x.d)
+	d.Attempt = attemptOf(&x.d)
+	if r.c.kind == Quorum && d.Attempt.Trust == broker.None && !x.d.Redelivered {
+		d.Attempt.Trust = broker.Exact // the first delivery has no count
+	}
+	d.Lease = lease
+	token.Epoch, token.Tag, token.Ref = x.ch.epoch, x.d.DeliveryTag, x
+}
