@@ -117,19 +117,25 @@ func unprivileged(dir string, names ...string) (*user.User, error) {
 		if err != nil {
 			continue
 		}
-		uid, err := strconv.Atoi(u.Uid)
-		if err == nil {
-			var gid int
-			if gid, err = strconv.Atoi(u.Gid); err == nil {
-				err = os.Chown(dir, uid, gid)
-			}
-		}
-		if err != nil {
+		if err := give(dir, u); err != nil {
 			return nil, fmt.Errorf("localstack: %w", err)
 		}
 		return u, nil
 	}
 	return nil, errors.New("localstack: there is no user that a server could run as instead of root")
+}
+
+// give makes a file a user's.
+func give(path string, u *user.User) error {
+	uid, err := strconv.Atoi(u.Uid)
+	if err != nil {
+		return err
+	}
+	gid, err := strconv.Atoi(u.Gid)
+	if err != nil {
+		return err
+	}
+	return os.Chown(path, uid, gid)
 }
 
 // prepare runs a program that ends by itself before the server's first start, when
@@ -158,7 +164,8 @@ const maxSocketPath = 103
 // when it takes clients; where there is none it returns an error that is
 // [ErrNotInstalled]. The user onceline may do everything in the database postgres,
 // without TLS. As PostgreSQL refuses to be root, it is run as the user postgres, or
-// nobody, when this process is root.
+// nobody, when this process is root. What initdb makes is kept in the cache directory,
+// 40 MB, so all these servers have one system identifier.
 func StartPostgres(ctx context.Context, options ...ServerOption) (*Database, error) {
 	c := newServerConfig(options)
 	path, version, err := findServer(ctx, "PostgreSQL", "postgresql", "postgres", "/usr/lib/postgresql/*/bin/postgres", "/usr/pgsql-*/bin/postgres")
@@ -168,6 +175,9 @@ func StartPostgres(ctx context.Context, options ...ServerOption) (*Database, err
 	if path, err = filepath.EvalSymlinks(path); err != nil {
 		return nil, fmt.Errorf("localstack: postgres: %w", err)
 	}
+	initdb := filepath.Join(filepath.Dir(path), "initdb")
+	settings := []string{"-U", "onceline", "--auth=trust", "--encoding=UTF8", "--locale=C", "--no-sync"}
+	fresh := c.template(initdb, settings)
 	var socket string
 	b := &singleServer{
 		name: "PostgreSQL " + version, config: c, halt: (*serverProcess).interrupt, // does not wait for clients
@@ -186,9 +196,9 @@ func StartPostgres(ctx context.Context, options ...ServerOption) (*Database, err
 				return serverCommand{}, err
 			}
 			data := filepath.Join(dir, "data")
-			c := serverCommand{name: "initdb", path: filepath.Join(filepath.Dir(path), "initdb"), dir: dir, as: as, log: filepath.Join(dir, "server.log"),
-				args: []string{"-D", data, "-U", "onceline", "--auth=trust", "--encoding=UTF8", "--locale=C", "--no-sync"}}
-			if err := prepare(dir, c); err != nil {
+			c := serverCommand{name: "initdb", path: initdb, dir: dir, as: as, log: filepath.Join(dir, "server.log"),
+				args: append([]string{"-D", data}, settings...)}
+			if err := fresh.fill(data, as, func() error { return prepare(dir, c) }); err != nil {
 				return serverCommand{}, err
 			}
 			c.name, c.path = "postgres", path

@@ -65,8 +65,8 @@ type RabbitMQServer struct {
 // It takes the server that the variable ONCELINE_RABBITMQ_SERVER names, that of the
 // distribution's package, or that on PATH; where there is none it returns an error
 // that is [ErrNotInstalled]. Nothing of an installed service is touched: names,
-// ports and folders are its own. A node takes some 8 s to start and 140 MB of
-// memory.
+// ports and folders are its own. A node takes 140 MB of memory and some 5 s to start;
+// half of that once the cache directory has a list of its modules.
 //
 // Clients of AMQP 0-9-1 and of the stream protocol come in by the same port, which
 // is also the one that streams advertise. The user is RabbitMQ's own, guest. Faults

@@ -7,7 +7,9 @@ import (
 	"path/filepath"
 	"runtime"
 	"strconv"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/onceline/onceline/localstack"
 )
@@ -94,4 +96,35 @@ func maps(t *testing.T, pid int, file string) bool {
 		t.Fatal(err)
 	}
 	return bytes.Contains(b, []byte(file))
+}
+
+// TestRealRabbitMQListsItsModules: a node without a list, or with a damaged one, boots
+// all the same, and writes it.
+func TestRealRabbitMQListsItsModules(t *testing.T) {
+	local(t)
+	cache := filepath.Join(t.TempDir(), "a cache")
+	e, err := localstack.StartRabbitMQServer(t.Context(), localstack.CacheDir(cache))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer e.Close(context.Background())
+	listed := func() string {
+		t.Helper()
+		for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); <-time.After(100 * time.Millisecond) {
+			if files, _ := filepath.Glob(filepath.Join(cache, "rabbitmq", "*", "*")); len(files) == 1 && filepath.Ext(files[0]) == "" {
+				if b, _ := os.ReadFile(files[0]); strings.Contains(string(b), "rabbit_amqqueue.beam") {
+					return files[0]
+				}
+			}
+		}
+		t.Fatal("no list")
+		return ""
+	}
+	if err := os.Truncate(listed(), 10); err != nil {
+		t.Fatal(err)
+	}
+	if err := e.Kill(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	listed()
 }
