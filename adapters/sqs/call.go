@@ -19,6 +19,8 @@ func single(client *awssqs.Client) *awssqs.Client {
 		o.Retryer = aws.NopRetryer{}
 		o.DisableMessageChecksumValidation = true
 		o.HTTPClient = bodies{o.HTTPClient}
+		o.APIOptions = append(o.APIOptions, unrepeated)
+		o.EndpointResolverV2 = remembered(o.EndpointResolverV2)
 	})
 }
 
