@@ -72,7 +72,7 @@ func (r *receiver) run(p *pull, most int) {
 	ctx, cancel := context.WithTimeout(r.life, r.wait+pullGrace)
 	defer cancel()
 	res, err := r.c.subs.Pull(askedBy{ctx, begin.Add(r.wait)},
-		&pb.PullRequest{Subscription: r.name, MaxMessages: int32(min(most, maxPull))}, once)
+		&pb.PullRequest{Subscription: r.name, MaxMessages: int32(min(most, maxPull))}, once, byPullCodec)
 	p.took = time.Since(begin)
 	p.msgs, p.err = res.GetReceivedMessages(), err
 	r.mu.Lock()
