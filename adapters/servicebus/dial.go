@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore"
@@ -221,52 +220,4 @@ func (e *endpoint) Do(r *http.Request) (*http.Response, error) {
 		}
 	}
 	return e.client.Do(r)
-}
-
-// wires are the network connections of a client, one at a time as a rule. They
-// can be taken away: the only way to end a call of the SDK that is stuck in a
-// write.
-type wires struct {
-	dial func(context.Context) (net.Conn, error)
-
-	mu   sync.Mutex
-	open map[*wire]struct{} // nil once cut
-}
-
-type wire struct {
-	net.Conn
-	of *wires
-}
-
-func (w *wires) connect(ctx context.Context) (net.Conn, error) {
-	c, err := w.dial(ctx)
-	if err != nil {
-		return nil, err
-	}
-	one := &wire{c, w}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.open == nil {
-		_ = c.Close()
-		return nil, net.ErrClosed
-	}
-	w.open[one] = struct{}{}
-	return one, nil
-}
-
-func (w *wire) Close() error {
-	w.of.mu.Lock()
-	delete(w.of.open, w)
-	w.of.mu.Unlock()
-	return w.Conn.Close()
-}
-
-// cut closes all connections; none can be made afterwards.
-func (w *wires) cut() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for c := range w.open {
-		_ = c.Conn.Close() // whose user sees the error
-	}
-	w.open = nil
 }

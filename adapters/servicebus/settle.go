@@ -70,6 +70,10 @@ func (s *settling) all() {
 	defer s.outer.end()
 	s.first = make([]attempt, min(len(s.ops), settleWorkers))
 	more := len(s.first) - 1
+	if w := s.r.c.wires; w != nil && more > 0 {
+		w.batches.Add(1)
+		defer w.batches.Add(-1)
+	}
 	s.workers.Add(more)
 	for range more {
 		select {
