@@ -266,6 +266,9 @@ func integer(v any) (int, bool) {
 }
 
 func number(s string) int {
+	if s == "" { // as nearly always, and strconv's error is allocated
+		return 0
+	}
 	n, err := strconv.Atoi(s)
 	if err != nil || n < 0 {
 		return 0

@@ -1,6 +1,7 @@
 package rabbitmq
 
 import (
+	"bufio"
 	"net"
 	"sync"
 	"time"
@@ -10,7 +11,8 @@ const (
 	// writeTimeout bounds a write that gets no further: a socket that takes no
 	// byte for so long is dead, or its node has stopped reading without a word.
 	writeTimeout = 5 * time.Second
-	// wireBuffer is from how many bytes on a corked wire is flushed anyway.
+	// wireBuffer is from how many bytes on a corked wire is flushed anyway, and how
+	// many are read at a time.
 	wireBuffer = 64 << 10
 )
 
@@ -21,12 +23,22 @@ const (
 // written may still lie here.
 type wire struct {
 	net.Conn
+	in *bufio.Reader // of the SDK's one reader
 
 	mu       sync.Mutex
 	corks    int
 	buf      []byte
 	deadline time.Time // of writes, as set on the socket
 	err      error     // of a write; the socket is closed
+}
+
+// Read implements net.Conn. The SDK asks for 4 KiB at a time, which would be a system
+// call or two for each message of that size.
+func (w *wire) Read(p []byte) (int, error) {
+	if w.in == nil {
+		w.in = bufio.NewReaderSize(w.Conn, wireBuffer)
+	}
+	return w.in.Read(p)
 }
 
 // Write implements net.Conn.

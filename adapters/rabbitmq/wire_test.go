@@ -3,6 +3,7 @@ package rabbitmq
 import (
 	"bytes"
 	"errors"
+	"io"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -107,5 +108,21 @@ func TestTags(t *testing.T) {
 	}
 	if len(tags.words) > 32 {
 		t.Errorf("%d words for nothing", len(tags.words))
+	}
+}
+
+// What the socket has is taken in one read, however little the SDK asks for.
+func TestWireReadsAhead(t *testing.T) {
+	t.Parallel()
+	near, far := net.Pipe()
+	sent := bytes.Repeat([]byte("0123456789"), 3000)
+	go func() { _, _ = far.Write(sent) }()
+	w, got := &wire{Conn: near}, make([]byte, 4096)
+	if _, err := io.ReadFull(w, got); err != nil {
+		t.Fatal(err)
+	}
+	far.Close()
+	if rest, err := io.ReadAll(w); err != nil || !bytes.Equal(append(got, rest...), sent) {
+		t.Errorf("%d of %d bytes: %v", len(got)+len(rest), len(sent), err)
 	}
 }
