@@ -62,7 +62,8 @@ func asClient(t *testing.T, task cloudTask, env []string) cloudResult {
 			}
 		}
 		return false
-	}), cloudRole+"="+string(spec), "ONCELINE_TEST_CLOUD_RESULT="+file, "AWS_EC2_METADATA_DISABLED=true", "HOME="+t.TempDir())
+	}), cloudRole+"="+string(spec), "ONCELINE_TEST_CLOUD_RESULT="+file, "AWS_EC2_METADATA_DISABLED=true", "HOME="+t.TempDir(),
+		"SSL_CERT_DIR="+t.TempDir(), "SSL_CERT_FILE="+os.DevNull)
 	cmd.Env = append(cmd.Env, env...)
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out

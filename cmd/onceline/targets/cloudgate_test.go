@@ -124,9 +124,14 @@ type account struct {
 	key  *rsa.PublicKey
 }
 
-func newAccount(t *testing.T) account {
+// The keys of the account that may, and of another: making one takes a while.
+var ownKey, otherKey = sync.OnceValues(newKey), sync.OnceValues(newKey)
+
+func newKey() (*rsa.PrivateKey, error) { return rsa.GenerateKey(rand.Reader, 1024) }
+
+func newAccount(t *testing.T, its func() (*rsa.PrivateKey, error)) account {
 	t.Helper()
-	key, err := rsa.GenerateKey(rand.Reader, 2048)
+	key, err := its()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -52,13 +52,13 @@ func sqsCloud(t *testing.T, query string) modelCloud {
 func pubsubCloud(t *testing.T, query string) modelCloud {
 	m, err := localstack.StartPubSub(t.Context())
 	closing(t, m, err)
-	g, a := newGate(t), newAccount(t)
+	g, a := newGate(t), newAccount(t, ownKey)
 	at := "pubsub://" + g.passGRPC(t, m.Address(), a) + "/onceline" + query
 	// Google's SDK has no setting for a CA of one's own; Go reads the system's here.
 	env := func(a account) []string {
 		return []string{"SSL_CERT_FILE=" + g.ca, "GOOGLE_APPLICATION_CREDENTIALS=" + a.file, "NO_GCE_CHECK=true"}
 	}
-	return modelCloud{model: m, url: at, env: env(a), wrong: modelAccess{at, env(newAccount(t)), "Unauthenticated"},
+	return modelCloud{model: m, url: at, env: env(a), wrong: modelAccess{at, env(newAccount(t, otherKey)), "Unauthenticated"},
 		admin: m.URL(), api: "DeleteTopic", code: int(codes.PermissionDenied)}
 }
 

@@ -4,12 +4,19 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/conformance"
 )
 
 // TestConformance asks one target of each broker; "onceline verify" asks all, with a
 // longer soak. The clouds' runs show which rights they need, besides.
 func TestConformance(t *testing.T) {
+	// What NATS forgets shows where it is killed within 100 ms of an ack. So that is asked
+	// before this process is busy with all the rest.
+	forgets := string(boundary.SettleDurable)
+	t.Run("nats alone", func(t *testing.T) {
+		conformance.Test(t, NATS(), func(o *conformance.Options) { o.Claims = []string{forgets} })
+	})
 	t.Parallel()
 	seen := map[string]bool{}
 	test := func(target conformance.Target, also func(t *testing.T)) {
@@ -17,7 +24,14 @@ func TestConformance(t *testing.T) {
 		target.Soak = quickSoak
 		t.Run(target.Name, func(t *testing.T) {
 			t.Parallel()
-			conformance.Test(t, target, func(o *conformance.Options) { o.Timeout = 2 * time.Minute }) // all at once
+			conformance.Test(t, target, func(o *conformance.Options) {
+				o.Timeout, o.Parallel = 2*time.Minute, 5 // all targets at once
+				for _, c := range conformance.Claims() {
+					if id := string(c.ID); id != forgets || target.Broker != "nats" {
+						o.Claims = append(o.Claims, id)
+					}
+				}
+			})
 			also(t)
 		})
 	}
