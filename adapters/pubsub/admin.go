@@ -112,7 +112,7 @@ func (c *conn) wish(e broker.Entity, topic, dead string) (*pb.Subscription, erro
 		return nil, err
 	}
 	s := &pb.Subscription{Name: name, Topic: topic, AckDeadlineSeconds: int32(e.Lease / time.Second),
-		EnableMessageOrdering: e.Ordered, Labels: map[string]string{labelEnsured: "true"}}
+		EnableMessageOrdering: e.Ordered || c.opts.ordered, Labels: map[string]string{labelEnsured: "true"}}
 	if c.opts.exactlyOnce != nil {
 		s.EnableExactlyOnceDelivery = *c.opts.exactlyOnce
 	}
@@ -158,7 +158,7 @@ func (c *conn) compare(e broker.Entity, has, want *pb.Subscription) error {
 		return differs("topic", has.Topic, want.Topic)
 	case e.Lease > 0 && has.AckDeadlineSeconds != want.AckDeadlineSeconds:
 		return differs("a lease of seconds", has.AckDeadlineSeconds, want.AckDeadlineSeconds)
-	case e.Ordered && !has.EnableMessageOrdering:
+	case (e.Ordered || c.opts.ordered) && !has.EnableMessageOrdering:
 		return differs("order", false, true)
 	case c.opts.exactlyOnce != nil && has.EnableExactlyOnceDelivery != *c.opts.exactlyOnce:
 		return differs("exactly-once delivery", has.EnableExactlyOnceDelivery, *c.opts.exactlyOnce)

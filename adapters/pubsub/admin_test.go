@@ -210,3 +210,16 @@ func TestNew(t *testing.T) {
 		}
 	}
 }
+
+func TestEnsureOrderedByURL(t *testing.T) {
+	s := start(t)
+	option, _ := parameter("ordered", "true")
+	c, plain, made, old := s.dial(t, option), s.dial(t), entity(), entity()
+	ensure(t, c, made)
+	made.Ordered = true
+	ensure(t, plain, made)
+	ensure(t, plain, old)
+	if err := c.Ensure(t.Context(), old); !errors.Is(err, broker.ErrConflict) {
+		t.Errorf("a subscription without order: %v", err)
+	}
+}

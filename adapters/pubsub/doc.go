@@ -30,6 +30,7 @@
 // There is no user in the URL. The parameters:
 //
 //	exactly-once=true|false   what Ensure wishes for ([ExactlyOnce])
+//	ordered=true              Ensure wishes for the order of keys ([Ordered])
 //	plaintext=true            neither TLS nor credentials for any host ([Plaintext])
 //	pull-wait=DURATION        how long a pull waits ([PullWait])
 //

@@ -14,6 +14,7 @@ type Option func(*options) error
 
 // options are the settings of a connection.
 type options struct {
+	ordered     bool
 	exactlyOnce *bool
 	pullWait    time.Duration
 	clock       driver.Clock
@@ -43,6 +44,12 @@ func collect(opts []Option) (options, error) {
 // existing ones may be either. URL parameter exactly-once.
 func ExactlyOnce(on bool) Option {
 	return func(o *options) error { o.exactlyOnce = &on; return nil }
+}
+
+// Ordered makes Ensure take every entity with a subscription as Entity.Ordered. URL
+// parameter ordered.
+func Ordered(on bool) Option {
+	return func(o *options) error { o.ordered = on; return nil }
 }
 
 // PullWait is how long a pull asks the service to wait for a message, from 50 ms

@@ -77,6 +77,10 @@ func parameter(name, value string) (opt Option, known bool) {
 		if on, err := strconv.ParseBool(value); err == nil {
 			return ExactlyOnce(on), true
 		}
+	case "ordered":
+		if on, err := strconv.ParseBool(value); err == nil {
+			return Ordered(on), true
+		}
 	case "plaintext":
 		if on, err := strconv.ParseBool(value); err == nil && on {
 			return Plaintext(), true

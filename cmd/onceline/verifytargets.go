@@ -1,11 +1,14 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/cmd/onceline/targets"
 	"github.com/onceline/onceline/conformance"
 	"github.com/onceline/onceline/conformance/report"
@@ -97,6 +100,9 @@ func (f *verifyFlags) elsewhere(err error) error {
 // consent.
 func byURL(url string, consent bool, p targets.Progress) (conformance.Target, error) {
 	t, err := targets.ByURL(url)
+	if err == nil {
+		err = malformed(url)
+	}
 	if err != nil || !targets.Public(url) {
 		return t, err
 	}
@@ -104,6 +110,20 @@ func byURL(url string, consent bool, p targets.Progress) (conformance.Target, er
 		return conformance.Target{}, fmt.Errorf("%s\nAgree to it with --yes-this-costs-money", targets.Bill(url))
 	}
 	return targets.Cloud(url, func(line string) { p("cloud", line) })
+}
+
+// malformed is what an adapter has against a URL before it has any time to connect.
+func malformed(url string) error {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	c, err := broker.Open(ctx, url)
+	if err == nil {
+		_ = c.Close(ctx) // it has done nothing
+	}
+	if errors.Is(err, broker.ErrInvalid) && !errors.Is(err, context.Canceled) {
+		return err
+	}
+	return nil
 }
 
 // clusters are those that are soaked.

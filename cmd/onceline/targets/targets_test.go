@@ -107,6 +107,7 @@ func TestByURL(t *testing.T) {
 		"sqs://?fifo=1&high-throughput=true":    "sqs-fifo-groups-url",
 		"sqs://?fifo=0":                         "sqs-standard-url",
 		"pubsub:///p?exactly-once=1":            "pubsub-exactly-once-url",
+		"pubsub:///p?exactly-once=1&ordered=1":  "pubsub-exactly-once-ordered-url",
 		"pubsub:///project":                     "pubsub-url",
 		"pubsub:///p?exactly-once=true":         "pubsub-exactly-once-url",
 		"servicebus://key:secret@ns.example":    "servicebus-queue-url",

@@ -71,7 +71,10 @@ func targetOf(scheme, raw string) (remote, error) {
 		}
 		return remote{named(sqsStandardTarget(), 4*time.Second, 0), oneName("")}, nil
 	case "pubsub":
-		if set("exactly-once", true) {
+		switch {
+		case set("exactly-once", true) && set("ordered", true):
+			return remote{named(pubsubOrderedTarget(), 10*time.Second, 0), ordered}, nil
+		case set("exactly-once", true):
 			return remote{named(pubsubExactlyOnceTarget(), 10*time.Second, 0), oneName("")}, nil
 		}
 		return remote{named(pubsubTarget(), 10*time.Second, 0), oneName("")}, nil
