@@ -24,20 +24,17 @@ func (r *receiver) Close(ctx context.Context) error {
 	defer cancel()
 	close(r.closing)
 	var later time.Duration // until then our own pull would get what is given back
-	select {
-	case r.receiving <- struct{}{}:
-		if m := r.minding; m != nil {
-			later = m.left()
-			defer func() { // it has ended by then
-				r.adopt()
-				if r.pull != nil {
-					r.drop(r.pull)
-				}
-			}()
-		} else if r.pull != nil {
-			r.drop(r.pull)
-		}
-	case <-ctx.Done(): // Receive is stuck in a write
+	switch {
+	case !r.behindReceive(ctx):
+		go func() { // ends with that Receive
+			r.receiving <- struct{}{}
+			r.unsubscribe()
+		}()
+	case r.minding != nil:
+		later = r.minding.left()
+		defer r.unsubscribe() // it has ended by then
+	default:
+		r.unsubscribe()
 	}
 	r.mu.Lock()
 	r.shut = true
@@ -65,6 +62,28 @@ func (r *receiver) Close(ctx context.Context) error {
 	stop()
 	r.giveUp()
 	return err
+}
+
+// behindReceive takes Receive's token for good, unless ctx ends while one is under way.
+func (r *receiver) behindReceive(ctx context.Context) bool {
+	select {
+	case r.receiving <- struct{}{}: // also with no time at all
+		return true
+	default:
+	}
+	select {
+	case r.receiving <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// unsubscribe ends the subscription of the pulls. The caller holds the token.
+func (r *receiver) unsubscribe() {
+	if r.adopt(); r.pull != nil {
+		r.drop(r.pull)
+	}
 }
 
 // naks is the exchange of a give-back.

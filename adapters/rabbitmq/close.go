@@ -2,6 +2,7 @@ package rabbitmq
 
 import (
 	"context"
+	"errors"
 
 	"github.com/onceline/onceline/broker"
 )
@@ -9,21 +10,26 @@ import (
 // Close gives back what is held, by closing the channel. A call on the channel
 // comes first and is waited for: on quorum queues of old versions, acks that were
 // sent just before a channel closes can get lost.
+// Where ctx ends first all that goes on, until the connection ends at the latest.
 func (r *receiver) Close(ctx context.Context) error {
 	close(r.closing)
 	r.end()
-	select {
-	case r.token <- struct{}{}:
-	case <-ctx.Done():
-		// A call is stuck; the connection's end will end it.
-		r.mu.Lock()
-		c := r.last
-		r.mu.Unlock()
-		if c != nil {
-			c.epoch.End()
-		}
-		return broker.Errorf(broker.ErrUnavailable, context.Cause(ctx), "close receiver of %s", r.queue)
+	_, err := await(ctx, r.c.consume, func() (struct{}, error) { return struct{}{}, r.windUp() }, nil)
+	r.mu.Lock()
+	c := r.last
+	r.mu.Unlock()
+	if c != nil {
+		c.epoch.End()
 	}
+	if err != nil && !errors.Is(err, errLineClosed) {
+		return broker.Errorf(broker.ErrUnavailable, err, "close receiver of %s", r.queue)
+	}
+	return nil
+}
+
+// windUp is that part of Close which waits.
+func (r *receiver) windUp() error {
+	r.token <- struct{}{}
 	defer func() { <-r.token }()
 	r.giveKept()
 	c := r.cur
@@ -34,9 +40,8 @@ func (r *receiver) Close(ctx context.Context) error {
 	if !c.alive() {
 		return nil
 	}
-	_, err := await(ctx, c.s.line, func() (struct{}, error) { return struct{}{}, r.leave(c) }, nil)
-	if err != nil && c.alive() { // one that the broker has closed meanwhile holds nothing either
-		return broker.Errorf(broker.ErrUnavailable, err, "close receiver of %s", r.queue)
+	if err := r.leave(c); err != nil && c.alive() { // one that the broker has closed meanwhile holds nothing either
+		return err
 	}
 	return nil
 }

@@ -48,6 +48,8 @@ func (r *receiver) windUp(ctx context.Context) error {
 	r.lap.Stop()
 	r.settles.Wait()
 	err := r.giveBack(ctx)
+	ctx, cancel := context.WithTimeout(r.c.closings.life, closeGrace) // whatever that has left
+	defer cancel()
 	r.mu.Lock()
 	boxes := make([]*inbox, 0, len(r.boxes))
 	for b := range r.boxes {

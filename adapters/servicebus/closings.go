@@ -53,23 +53,16 @@ func (c *closings) bury(link interface{ Close(context.Context) error }) {
 	_ = link.Close(ctx)
 }
 
-// finish lets those that go on have their time until ctx ends, and then ends them. One
-// that is stuck in a write ends with its socket.
-func (c *closings) finish(ctx context.Context) {
-	defer c.end()
+// wait waits for those that go on, until ctx ends.
+func (c *closings) wait(ctx context.Context) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		c.tasks.Wait()
+		c.end()
 	}()
 	select {
 	case <-done:
-		return
 	case <-ctx.Done():
-	}
-	c.end()
-	select {
-	case <-done:
-	case <-time.After(grace):
 	}
 }

@@ -67,15 +67,19 @@ func (c *conn) Close(ctx context.Context) error {
 	c.closed.Do(func() {
 		ctx, cancel := context.WithTimeout(ctx, closeGrace)
 		defer cancel()
-		if c.closings.finish(ctx); c.wires == nil {
-			return
+		if c.closings.wait(ctx); c.wires == nil {
+			return // on the caller's client they have the rest of their time
 		}
+		c.closings.end()
 		// The SDK's last frames may go into a black hole: then the sockets are taken
 		// away from it.
 		stop := context.AfterFunc(ctx, c.wires.cut)
 		err = c.client.Close(ctx)
 		stop()
 		c.wires.cut()
+		ctx, cancel = context.WithTimeout(context.Background(), grace)
+		defer cancel()
+		c.closings.wait(ctx)
 	})
 	if err != nil {
 		return broker.Errorf(broker.ErrUnavailable, err, "servicebus: close")

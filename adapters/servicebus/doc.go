@@ -137,8 +137,8 @@
 // duration, whatever Delay is asked for.
 //
 // Close gives back what is in hand, at the cost of an attempt each. Where its context
-// ends first it says so, and the closing goes on: for 5 s at most, and not beyond the
-// connection's.
+// ends first it says so, and the closing goes on: for 10 s at most, and beyond the
+// connection's only on a client of the caller's.
 //
 // # Raw access
 //

@@ -7,12 +7,13 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/onceline/onceline/internal/bubbletest"
 )
 
 func TestWireGathers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		all := &wires{dial: func(context.Context) (net.Conn, error) { return near, nil }, open: map[*wire]struct{}{}}
 		w, err := all.connect(t.Context())

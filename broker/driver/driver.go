@@ -89,7 +89,8 @@ type Receiver interface {
 	AsDelivery(t *Token, target any) bool
 	// Close commits what is settled, gives the rest back at once where the
 	// broker can, and ends a Receive and the Settles in flight. When it
-	// returns all its epochs have ended.
+	// returns nil all its epochs have ended. What ctx leaves no time for may
+	// go on behind it, for a bounded time or until the connection is closed.
 	Close(ctx context.Context) error
 }
 
