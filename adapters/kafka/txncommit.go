@@ -149,7 +149,12 @@ func (x *transaction) lost(ctx context.Context, err error) broker.Outcome {
 	}
 	// What the broker has of it holds up committed readers. If it can't be told now
 	// the next Begin tells it.
-	if cerr := x.t.clear(ctx); cerr != nil && !errors.Is(cerr, broker.ErrFenced) {
+	switch cerr := x.t.clear(ctx); {
+	case errors.Is(cerr, broker.ErrFenced):
+		if errors.Is(err, errRenewed) { // it was refused one
+			kind, err = broker.ErrFenced, cerr
+		}
+	case cerr != nil:
 		x.t.conn.log.Warn("kafka: aborting a transaction; the next one or its timeout does", "transactor", x.t.id, "err", cerr)
 	}
 	return broker.Outcome{State: broker.LeaseLost, Err: broker.Errorf(kind, err, "commit on %s", x.t.id)}

@@ -54,6 +54,9 @@ func Dial(ctx context.Context, project string, opts ...Option) (broker.Conn, err
 		// The SDK would take TLS and credentials away from the endpoint too.
 		return nil, broker.Errorf(broker.ErrInvalid, nil, "pubsub: dial %s: the environment's %s names an emulator, and the endpoint is none", o.endpoint, emulatorVariable)
 	}
+	if ctx.Err() != nil { // the SDK would look for credentials all the same, also on the network
+		return nil, broker.Errorf(broker.ErrUnavailable, context.Cause(ctx), "pubsub: dial")
+	}
 	client, err := sdk.NewClient(ctx, project, o.clientOptions()...)
 	if err != nil {
 		kind := error(broker.ErrUnavailable)
