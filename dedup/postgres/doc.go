@@ -33,7 +33,7 @@
 //
 // A standby that takes over without the last commits of its primary takes markers and
 // effects back together: no effect happens twice by that, but the messages were acked,
-// and their effects are lost. Replicate synchronously (synchronous_standby_names), so
+// and their effects are lost (PG-F-18). Replicate synchronously (synchronous_standby_names), so
 // that a commit is answered, and seen by others, when a standby has it. A commit whose
 // wait for it is cut, by [Options].CommitTimeout or with its connection, stands at the
 // primary and is seen there: a copy is a Duplicate then although no standby may have it
