@@ -38,14 +38,12 @@ func (t template) fill(dir string, owner *user.User, program func() error) error
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if t.unpack(dir, owner) == nil {
-		return nil
+	part := dir + ".part"
+	if t.unpack(part, owner) == nil {
+		return os.Rename(part, dir)
 	}
-	if err := os.RemoveAll(dir); err != nil {
-		return err
-	}
-	if err := program(); err != nil {
-		return err
+	if err := errors.Join(os.RemoveAll(part), program()); err != nil {
+		return errors.Join(err, os.RemoveAll(dir))
 	}
 	if t != "" {
 		_ = t.pack(dir) // the next one asks the program again

@@ -21,10 +21,15 @@ import (
 // well for the same promise: batches whose confirms are waited for, of messages
 // that carry an ID and a time; whole batches received, with the offset stored and
 // asked for behind each. On the emulator, or on the real broker that
-// ONCELINE_RABBITMQ_STREAM names.
+// ONCELINE_RABBITMQ_STREAM names, or with ONCELINE_LOCAL=1 on the one that is installed,
+// where both go through the proxy that it advertises.
 func BenchmarkStreamRatio(b *testing.B) {
 	target := os.Getenv("ONCELINE_RABBITMQ_STREAM")
-	if target == "" {
+	switch {
+	case target != "":
+	case os.Getenv("ONCELINE_LOCAL") == "1":
+		target = realStreams(b)
+	default:
 		_, target = streamServer(b)
 	}
 	for _, batch := range []int{1, 10, 100} {

@@ -10,7 +10,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"io"
 	"math/big"
 	"net"
 	"os"
@@ -23,6 +22,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/onceline/onceline/broker"
+	emulator "github.com/onceline/onceline/localstack/rabbitmq"
 )
 
 // pair writes a self-signed certificate for the loopback, good for both ends, and
@@ -150,11 +150,12 @@ func TestOpenByURL(t *testing.T) {
 	}
 }
 
-// TestTLS runs the adapter over TLS with client certificates, before an emulator
-// that speaks plaintext.
+// TestTLS runs the adapter over TLS with client certificates, on a queue and on a
+// stream, with a password and with the certificate alone.
 func TestTLS(t *testing.T) {
 	t.Parallel()
-	h := emulate(t)
+	streams, _ := streamServer(t)
+	h := emulate(t, emulator.WithStreams(streams), emulator.WithUsers(emulator.User{Name: "guest", Password: "guest"}, emulator.User{Name: "test"}))
 	cert, key := pair(t)
 	certificate, err := tls.LoadX509KeyPair(cert, key)
 	if err != nil {
@@ -172,39 +173,28 @@ func TestTLS(t *testing.T) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		for {
-			c, err := l.Accept()
-			if err != nil {
-				return
-			}
-			s, err := net.Dial("tcp", h.addr)
-			if err != nil {
-				_ = c.Close()
-				continue
-			}
-			for _, p := range [][2]net.Conn{{c, s}, {s, c}} {
-				go func() {
-					_, _ = io.Copy(p[0], p[1])
-					_, _ = c.Close(), s.Close()
-				}()
-			}
-		}
+		_ = h.Serve(l)
 	}()
-	defer func() {
+	t.Cleanup(func() {
 		_ = l.Close()
 		<-ended
-	}()
-	parameters := "/?ca=" + cert + "&cert=" + cert + "&key=" + key
-	c := dialURL(t, "rabbitmq+tls://guest:guest@"+l.Addr().String()+parameters)
-	e := entity(t, c)
-	p, r := publisherOf(t, c, e.Topic), receiverOf(t, c, e.Subscription)
-	publish(t, p, messages(100, 0)...)
-	wantStates(t, settle(t, r, broker.Ack, receive(t, r, 100)...), broker.Sent)
+	})
+	at := l.Addr().String() + "/?ca=" + cert + "&cert=" + cert + "&key=" + key
+	stream := fmt.Sprint("&queue=stream&stream-port=", l.Addr().(*net.TCPAddr).Port)
+	for _, login := range []string{"guest:guest@" + at, at + "&auth=external"} {
+		for kind, state := range map[string]broker.State{"": broker.Sent, stream: broker.Confirmed} {
+			c := dialURL(t, "rabbitmq+tls://"+login+kind)
+			e := entity(t, c, func(e *broker.Entity) {
+				if kind == stream {
+					e.Subscription = e.Topic + "/reader"
+				}
+			})
+			p, r := publisherOf(t, c, e.Topic), receiverOf(t, c, e.Subscription)
+			publish(t, p, messages(100, 0)...)
+			wantStates(t, settle(t, r, broker.Ack, receive(t, r, 100)...), state)
+		}
+	}
 	if _, err := Dial(t.Context(), "rabbitmq+tls://guest:guest@"+l.Addr().String()+"/", quiet()); !errors.Is(err, broker.ErrUnauthorized) {
 		t.Errorf("a stranger's certificate: %v", err)
-	}
-	// The emulator knows no EXTERNAL, and says so.
-	if _, err := Dial(t.Context(), "rabbitmq+tls://"+l.Addr().String()+parameters+"&auth=external", quiet()); !errors.Is(err, broker.ErrUnauthorized) {
-		t.Errorf("external: %v", err)
 	}
 }

@@ -160,6 +160,17 @@ func TestAdminRules(t *testing.T) {
 	if *sub.LockDuration != "PT10S" || sub.SubscriptionName != "s" {
 		t.Errorf("subscription %+v", sub)
 	}
+	sub.LockDuration = new("PT20S")
+	must(a.UpdateSubscription(ctx, "t", "s", sub.SubscriptionProperties, nil))(t)
+	if got := *must(a.GetSubscription(ctx, "t", "s", nil))(t).LockDuration; got != "PT20S" {
+		t.Errorf("the updated subscription locks for %s", got)
+	}
+	topic := must(a.GetTopic(ctx, "t", nil))(t)
+	topic.DefaultMessageTimeToLive = new("PT30S")
+	must(a.UpdateTopic(ctx, "t", topic.TopicProperties, nil))(t)
+	if got := *must(a.GetTopic(ctx, "t", nil))(t).DefaultMessageTimeToLive; got != "PT30S" {
+		t.Errorf("the updated topic keeps for %s", got)
+	}
 	top := must(a.GetTopicRuntimeProperties(ctx, "t", nil))(t)
 	if top.SubscriptionCount != 1 {
 		t.Errorf("topic %+v", top)
