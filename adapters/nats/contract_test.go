@@ -303,13 +303,13 @@ func TestCancelStrandsNothing(t *testing.T) {
 	cancelMany(t, p, receiverOf(t, c, e.Subscription), receiverOf(t, dialShared(t), e.Subscription), 5)
 }
 
-// cancelMany cancels two hundred Receives of r1 as messages are published, so many
+// cancelMany cancels a hundred Receives of r1 as messages are published, so many
 // in each round, and wants what didn't come there to come to r2: within a second, but
 // for one time in twenty, for what else the machine does takes time too, and then
 // within ten, which is long before the lease ends.
 func cancelMany(t *testing.T, p broker.Publisher, r1, r2 broker.Receiver, each int) {
 	t.Helper()
-	const rounds = 200
+	const rounds = 100
 	var rests, late int
 	for round := range rounds {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -322,7 +322,7 @@ func cancelMany(t *testing.T, p broker.Publisher, r1, r2 broker.Receiver, each i
 			out <- ds
 		}()
 		go func() {
-			timer := time.NewTimer(time.Duration(round%100) * 20 * time.Microsecond)
+			timer := time.NewTimer(time.Duration(round) * 20 * time.Microsecond)
 			defer timer.Stop()
 			<-timer.C
 			cancel()

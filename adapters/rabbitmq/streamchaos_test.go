@@ -3,7 +3,6 @@ package rabbitmq
 import (
 	"context"
 	"net"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -35,7 +34,7 @@ func TestStreamPublishOverRestarts(t *testing.T) {
 	}
 	for restarts.Load() < 10 {
 		for before := next.Load(); next.Load() < before+20; {
-			runtime.Gosched()
+			<-time.After(100 * time.Microsecond)
 		}
 		s.Restart(true)
 		restarts.Add(1)
@@ -132,7 +131,7 @@ func streamChaos(t *testing.T, url string, disturb func(), opts ...Option) {
 	}
 	for last := int64(0); last < publishers*each; last += 40 {
 		for answered.Load() < last {
-			runtime.Gosched()
+			<-time.After(100 * time.Microsecond)
 		}
 		disturb()
 	}

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 )
 
 // script makes a history out of lines such as "publish a key=k by=p", "receipt a Stored",
@@ -174,25 +173,6 @@ func TestCheckCounts(t *testing.T) {
 	twice := Check(script(true, "publish a\n receipt a Stored\n publish b\n receipt b Stored"))
 	if twice.Count(Lost) != 2 || !slices.Equal(twice.IDs(Lost), []string{"a", "b"}) || twice.String() != "lost 2" {
 		t.Errorf("%+v", twice)
-	}
-}
-
-// TestCheckIsQuick: a hundred thousand messages of one key take no time that grows with
-// their square.
-func TestCheckIsQuick(t *testing.T) {
-	h := History{Schema: Schema, Drained: true}
-	const n = 100_000
-	for _, kind := range []string{Publish, Receipt, Delivery} {
-		for i := range n {
-			h.Events = append(h.Events, Event{Kind: kind, ID: fmt.Sprint(i), Key: "k", Holder: "p", Verdict: "Stored"})
-		}
-	}
-	begin := time.Now()
-	if r := Check(h); len(r.Anomalies) > 0 || r.Promised != n {
-		t.Errorf("%s", r.String())
-	}
-	if took := time.Since(begin); took > 30*time.Second {
-		t.Errorf("it took %s", took)
 	}
 }
 

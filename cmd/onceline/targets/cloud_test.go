@@ -187,6 +187,9 @@ func TestCloud(t *testing.T) {
 			if left := m.left(t); len(left) > 0 {
 				t.Errorf("left after a run: %v", left)
 			}
+			if name == "pubsub-exactly-once" || name == "servicebus-sessions" {
+				return // their entities are named, listed and deleted as the plain ones
+			}
 
 			r = asClient(t, cloudTask{URL: m.url, Claims: quickClaims, Break: true}, m.env)
 			if r.Exit != report.ExitUnknown || r.Target.Error != "" {

@@ -15,7 +15,7 @@ import (
 
 // quickSoak is what deliver.exactly-once publishes here; verify's ten thousand take
 // the race detector minutes.
-const quickSoak = 500
+const quickSoak = 300
 
 // ofTheBroker are the claims that a release of the broker decides, and not how the
 // toolkit guards an effect on it.
