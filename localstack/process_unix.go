@@ -43,7 +43,7 @@ func (c serverCommand) run() (*serverProcess, error) {
 	cmd.Dir, cmd.Stdout, cmd.Stderr = c.dir, log, log
 	cmd.Env = append(os.Environ(), c.env...)
 	cmd.ExtraFiles = []*os.File{guard}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: !c.yields, Setsid: c.yields} // a process group either way
 	if c.as != nil {
 		uid, _ := strconv.ParseUint(c.as.Uid, 10, 32) // numbers, on Unix systems
 		gid, _ := strconv.ParseUint(c.as.Gid, 10, 32)

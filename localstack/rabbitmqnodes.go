@@ -183,7 +183,7 @@ func (b *rabbitServer) startNode(n int) error {
 	}
 	b.config.progress("RabbitMQ: starting node %d", n)
 	p, err := serverCommand{
-		name: fmt.Sprintf("rabbitmq node %d", n), path: b.program, dir: home, log: filepath.Join(home, "server.log"),
+		name: fmt.Sprintf("rabbitmq node %d", n), path: b.program, dir: home, log: filepath.Join(home, "server.log"), yields: true,
 		env: append(slices.Concat(b.environment(), b.preloading(home)),
 			"RUNNING_UNDER_SYSTEMD=true", // the node itself gets our signals
 			"NOTIFY_SOCKET=",

@@ -87,6 +87,11 @@ type serverCommand struct {
 	dir  string     // "" for this process's
 	log  string     // the file that gets what the server writes; it is appended to
 	as   *user.User // whom it runs as; nil for whom this process does
+
+	// yields is for a program whose threads give up the processor whenever they wait for
+	// each other, as Erlang's do: among busy ones it takes five times as long to start. It
+	// gets a session of its own, which Linux schedules as one.
+	yields bool
 }
 
 // Bounds of a server's life, as long as no context ends before.
