@@ -129,7 +129,13 @@ func (b *Bench) Ensure(ctx context.Context, change func(*broker.Entity)) (broker
 	if change != nil {
 		change(&e)
 	}
-	if err := c.Ensure(ctx, e); err != nil {
+	// A cluster may not yet count a node as back that another probe has killed.
+	err = c.Ensure(ctx, e)
+	for try := 1; try < attempts && b.Target.Real && errors.Is(err, broker.ErrUnavailable) && sleep(ctx, 2*time.Second); try++ {
+		b.Note("Ensure is tried again: %v", err)
+		err = c.Ensure(ctx, e)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("ensure %s: %w", e.Topic, err)
 	}
 	b.mu.Lock()

@@ -223,10 +223,18 @@ func TestTxnCommitUnknownThenRenewed(t *testing.T) {
 				if !m.x.As(&cl) {
 					t.Fatal("no client")
 				}
-				eventually(t, "a new epoch", func() bool {
+				// With transaction.version 1 Kafka itself fences who asks with a transaction open.
+				refused := s.real && !s.raises && name == "not applied"
+				eventually(t, "the answer to a new epoch", func() bool {
 					_, _, err := cl.ProducerID(ctxOf(t, mustCome))
-					return err == nil
+					return refused && fencedProducer(err) || !refused && err == nil
 				})
+				if refused {
+					if o, err := tx.Resolve(ctxOf(t, mustCome)); o.State != broker.LeaseLost || !errors.Is(err, broker.ErrFenced) {
+						t.Errorf("resolved: %v, %v", o.State, err)
+					}
+					return
+				}
 				state, kind, visible := broker.Confirmed, error(nil), 3
 				if name == "not applied" {
 					state, kind, visible = broker.LeaseLost, broker.ErrAborted, 1
