@@ -142,7 +142,7 @@ func (b *kafkaServer) startNodes(ctx context.Context, dir string, nodes ...int) 
 	defer admin.Close()
 	for _, n := range nodes {
 		if err := b.node(n).await(ctx, func(ctx context.Context) bool {
-			return accepting(ctx, b.port(n, kafkaClientPort)) && kafkaNodes(ctx, admin) >= running
+			return accepting(ctx, b.port(n, kafkaClientPort)) && accepting(ctx, b.port(n, kafkaInnerPort)) && kafkaNodes(ctx, admin) >= running
 		}); err != nil {
 			return err
 		}
