@@ -176,9 +176,9 @@ func Schemes() []string {
 // the URL's password or parameters. Several hosts are separated by commas.
 func Open(ctx context.Context, rawURL string) (Conn, error) {
 	u, err := parseURL(rawURL)
-	if err != nil {
+	if err != nil || Spilled(u) {
 		// The cause would print the URL and what is secret in it.
-		return nil, fmt.Errorf("open: %w: not a URL (/ ? # and %% in a password or key must be percent-encoded)", ErrInvalid)
+		return nil, fmt.Errorf("open: %w: not a URL (/ ? # and %% in a password or key must be percent-encoded, and @ in a path)", ErrInvalid)
 	}
 	openers.RLock()
 	open := openers.m[u.Scheme]
@@ -190,6 +190,19 @@ func Open(ctx context.Context, rawURL string) (Conn, error) {
 			ErrInvalid, u.Scheme, strings.Join(Schemes(), ", "))
 	}
 	return open(ctx, u)
+}
+
+// Spilled reports whether a URL has an @ behind its host, other than in a parameter's
+// value. Then a password with / ? or # in it may have been taken for host, path or
+// parameter, and no part of the URL may be shown. [Open] refuses such a URL; this is for
+// adapters that read one by themselves.
+func Spilled(u *url.URL) bool {
+	for parameter := range strings.SplitSeq(u.RawQuery, "&") {
+		if name, _, _ := strings.Cut(parameter, "="); strings.Contains(name, "@") {
+			return true
+		}
+	}
+	return strings.Contains(u.EscapedPath()+u.EscapedFragment(), "@")
 }
 
 // parseURL is url.Parse for URLs that may list several hosts, each with a port,

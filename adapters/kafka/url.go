@@ -159,6 +159,9 @@ func (p *parser) seeds(host string) (seeds []string, loopback bool) {
 		if name == "" {
 			p.bad("host", "empty")
 		}
+		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
+			p.bad("port", "want 1 to 65535")
+		}
 		ip := net.ParseIP(name)
 		loopback = loopback && (name == "localhost" || ip != nil && ip.IsLoopback())
 		seeds = append(seeds, net.JoinHostPort(name, port))

@@ -42,7 +42,7 @@ func parse(raw string) (*url.URL, error) {
 	at := strings.LastIndexByte(rest[:end], '@') + 1
 	hosts := rest[at:end]
 	u, err := url.Parse(scheme + "://" + rest[:at] + "host" + rest[end:])
-	if err != nil {
+	if err != nil || broker.Spilled(u) {
 		return nil, bad
 	}
 	u.Host = hosts

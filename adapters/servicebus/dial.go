@@ -32,7 +32,7 @@ const (
 // credential can be found. None shows a secret.
 func Dial(ctx context.Context, rawURL string, opts ...Option) (broker.Conn, error) {
 	u, err := url.Parse(rawURL)
-	if err != nil {
+	if err != nil || broker.Spilled(u) {
 		return nil, broker.Errorf(broker.ErrInvalid, nil, "servicebus: not a URL") // the cause would show all of it
 	}
 	return dial(ctx, u, opts)

@@ -56,6 +56,7 @@ func TestUsage(t *testing.T) {
 		{[]string{"verify", "--target", "ftp://user:secret@x"}, report.ExitUsage, "known scheme"},
 		{[]string{"verify", "--target", "nats://127.0.0.1:9?colour=red"}, report.ExitUsage, "colour"},
 		{[]string{"verify", "--target", "pubsub://127.0.0.1:9"}, report.ExitUsage, "PROJECT"},
+		{[]string{"verify", "--target", "kafka://127.0.0.1:99999"}, report.ExitUsage, "65535"},
 		{[]string{"verify", "--target", "nats://x", "--broker", "nats"}, report.ExitUsage, "one of the two"},
 		{[]string{"verify", "--broker", "kafka-group-local"}, report.ExitUsage, "--broker kafka-group-local is asked with --local"},
 		{[]string{"verify", "--broker", "nats-compose"}, report.ExitUsage, "--broker nats-compose is asked with --compose"},

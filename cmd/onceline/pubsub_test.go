@@ -231,7 +231,7 @@ func TestSubPrintsBeforeItSettles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := f.receive(t.Context(), r, broken{}, io.Discard); !errors.Is(err, errBroken) {
+		if _, err := f.receive(t.Context(), c, r, broken{}, io.Discard); !errors.Is(err, errBroken) {
 			t.Fatal(err)
 		}
 		if err := r.Close(t.Context()); err != nil {
@@ -241,7 +241,7 @@ func TestSubPrintsBeforeItSettles(t *testing.T) {
 			t.Fatal(err)
 		}
 		var out bytes.Buffer
-		if failed, err := f.receive(t.Context(), r, &out, io.Discard); failed != 0 || err != nil || !strings.Contains(out.String(), `"body_base64":"/w=="`) {
+		if failed, err := f.receive(t.Context(), c, r, &out, io.Discard); failed != 0 || err != nil || !strings.Contains(out.String(), `"body_base64":"/w=="`) {
 			t.Errorf("%d, %v: %s", failed, err, out.String())
 		}
 		m, err := parseLine(bytes.TrimSpace(out.Bytes()))

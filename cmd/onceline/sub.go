@@ -50,7 +50,8 @@ Standard error is told of IDs that can't find duplicates: hashes of the body, an
 ones that differ between two copies of what seems to be one message.
 
 Exit codes: 0 all that was received is settled; 1 a settle has failed: the message comes
-again; 2 a wrong command line; 3 the broker can't be reached, or an interrupt.`,
+again; 2 a wrong command line; 3 the broker can't be reached, at the start or when nothing
+has come, or an interrupt. With --follow an interrupt is the end, and 0.`,
 		Example: `  onceline sub --url nats://127.0.0.1:4222 --subscription orders/billing --topic orders --ensure --follow
   onceline sub --url kafka://127.0.0.1:9092 --subscription orders/billing --count 10 --json
   onceline sub --url URL --topic T --subscription S --ensure --dead-letter D --settle dead-letter --reason 'cannot be parsed' --count 1`,
@@ -126,7 +127,7 @@ func (f *subFlags) run(ctx context.Context, stdout, stderr io.Writer) error {
 	if err != nil {
 		return failure(err)
 	}
-	failed, err := f.receive(ctx, r, stdout, stderr)
+	failed, err := f.receive(ctx, c, r, stdout, stderr)
 	switch {
 	case ctx.Err() != nil && f.follow:
 		return nil // the interrupt is how it ends
@@ -140,7 +141,7 @@ func (f *subFlags) run(ctx context.Context, stdout, stderr io.Writer) error {
 
 // receive prints and settles until there is enough, and returns how many settles
 // have failed.
-func (f *subFlags) receive(ctx context.Context, r broker.Receiver, stdout, stderr io.Writer) (failed int, err error) {
+func (f *subFlags) receive(ctx context.Context, c broker.Conn, r broker.Receiver, stdout, stderr io.Writer) (failed int, err error) {
 	ids := idWarnings{check: dedup.NewIDCheck(0), to: stderr}
 	defer ids.end()
 	for n := 0; f.count == 0 || n < f.count; {
@@ -149,8 +150,11 @@ func (f *subFlags) receive(ctx context.Context, r broker.Receiver, stdout, stder
 			most = min(most, f.count-n)
 		}
 		ds, err := f.next(ctx, r, most)
-		if err != nil || len(ds) == 0 {
+		if err != nil {
 			return failed, err
+		}
+		if len(ds) == 0 {
+			return failed, stillThere(ctx, c)
 		}
 		n += len(ds)
 		ids.look(ds)
@@ -175,6 +179,18 @@ func (f *subFlags) next(ctx context.Context, r broker.Receiver, most int) ([]bro
 		return nil, nil
 	}
 	return ds, err
+}
+
+// stillThere tells an empty subscription from a broker that has gone, for which Receive
+// waits alike. It asks for a topic that nobody has: a refusal is an answer too.
+func stillThere(ctx context.Context, c broker.Conn) error {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	_, err := c.OpenPublisher(ctx, "onceline-still-there") // one that opens is closed with c
+	if errors.Is(err, broker.ErrUnavailable) || err != nil && ctx.Err() != nil {
+		return fmt.Errorf("sub: nothing came, and the broker doesn't answer: %w", err)
+	}
+	return nil
 }
 
 func (f *subFlags) print(ds []broker.Delivery, stdout io.Writer) error {

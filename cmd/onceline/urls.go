@@ -17,11 +17,11 @@ list of processes. No error shows one.
 
   pubsub://[HOST:PORT]/PROJECT           Google Pub/Sub by application default credentials,
         or an emulator on the loopback
-        exactly-once=true (for what --ensure creates)
+        exactly-once=true, ordered=true (for what --ensure and verify create)
         topic: its ID; subscription: its ID
 
   servicebus://[KEYNAME:KEY@]HOST        Azure Service Bus, by key or Azure's default chain
-        sessions=true, duplicate-detection=false (for what --ensure creates)
+        sessions=true, duplicate-detection=false (for what --ensure and verify create)
         topic: queue or topic; subscription: QUEUE, TOPIC/SUBSCRIPTION, or either with
         /$deadletterqueue behind it
 
