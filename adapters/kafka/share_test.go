@@ -276,6 +276,40 @@ func driverOf(t testing.TB, r broker.Receiver) *shareReceiver {
 	return dr
 }
 
+// A fetch may bring records when Close waits for it already.
+func TestShareGivesBackBehindClose(t *testing.T) {
+	t.Parallel()
+	c, _ := cluster(t, 1)
+	conn := shareConn(t, c)
+	publish(t, openPublisher(t, conn, "t"), messages(1, 0)...)
+	a := openReceiver(t, conn, "t/g")
+	r, ds := driverOf(t, a), receive(t, a, 1)
+	late := new(acquired)
+	if !ds[0].As(&late.rec) {
+		t.Fatal("no record")
+	}
+	r.mu.Lock()
+	for _, s := range r.sessions {
+		late.life = s.life
+	}
+	r.mu.Unlock()
+	if err := a.Close(ctxOf(t, mustCome)); err != nil {
+		t.Fatal(err)
+	}
+	given := make(chan struct{})
+	go func() {
+		defer close(given)
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.giveBack([]*acquired{late})
+	}()
+	select {
+	case <-given:
+	case <-time.After(10 * time.Second):
+		t.Fatal("it waits for the lock that it holds")
+	}
+}
+
 func TestShareCancelStrandsNothing(t *testing.T) {
 	t.Parallel()
 	c, _ := cluster(t, 1)

@@ -145,8 +145,8 @@ func (s *shareSession) submit(j *ackJob) {
 	begin := !s.running
 	s.running = true
 	s.mu.Unlock()
-	if begin {
-		s.r.tasks.Do(s.send)
+	if begin && !s.r.tasks.Go(s.send) {
+		go s.send() // ends at once, behind Close; not here, where r.mu may be held
 	}
 }
 
