@@ -56,10 +56,10 @@ var rooms = []struct {
 	{"broker/driver", []string{"broker"}, false},
 	{"broker/otel", []string{"broker"}, true},
 	{"broker", nil, false},
-	{"adapters/", []string{"broker", "broker/driver", "broker/boundary"}, true},
+	{"adapters/", []string{"broker", "broker/driver", "broker/boundary", "internal/sleep"}, true},
 	{"conformance/history", nil, false},
 	{"conformance/report", []string{"conformance/history"}, false},
-	{"conformance", []string{"broker", "broker/driver", "broker/boundary", "conformance/report", "conformance/history"}, false},
+	{"conformance", []string{"broker", "broker/driver", "broker/boundary", "conformance/report", "conformance/history", "internal/sleep"}, false},
 	{"localstack", []string{"localstack"}, true},
 	{"dedup/internal/servertest", []string{"localstack"}, false}, // for tests alone
 	{"dedup/internal", []string{"broker", "dedup"}, false},
@@ -70,14 +70,15 @@ var rooms = []struct {
 	{"dedup/redis", []string{"broker", "dedup"}, true},
 	{"dedup/sqlite", []string{"broker", "dedup", "dedup/internal/sqltx"}, true},
 	{"dedup/audit", nil, false},
-	{"dedup", []string{"broker"}, false},
-	{"bridge", []string{"broker", "broker/boundary", "dedup"}, false},
+	{"dedup", []string{"broker", "internal/sleep"}, false},
+	{"bridge", []string{"broker", "broker/boundary", "dedup", "internal/sleep"}, false},
 	{"pipeline/otel", []string{"pipeline"}, true},
-	{"pipeline", []string{"broker", "dedup"}, false},
+	{"pipeline", []string{"broker", "dedup", "internal/sleep"}, false},
 	{"docs", nil, false},
+	{"internal/sleep", nil, false},
 	{"internal/bubbletest", nil, false}, // for tests alone
 	{"internal/sidebyside", nil, false}, // for tests alone
-	{"cmd/onceline", []string{"docs", "broker", "broker/boundary", "adapters", "conformance", "localstack", "cmd/onceline", "bridge", "pipeline", "dedup", "dedup/audit", "dedup/mysql", "dedup/otel", "dedup/postgres", "dedup/redis", "dedup/sqlite", "broker/driver/paired"}, true},
+	{"cmd/onceline", []string{"docs", "broker", "broker/boundary", "adapters", "conformance", "localstack", "cmd/onceline", "bridge", "pipeline", "dedup", "dedup/audit", "dedup/mysql", "dedup/otel", "dedup/postgres", "dedup/redis", "dedup/sqlite", "broker/driver/paired", "internal/sleep"}, true},
 }
 
 func TestImports(t *testing.T) {

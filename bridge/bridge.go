@@ -174,14 +174,3 @@ func (b *Bridge) failed(err error) {
 	b.stats.errors.Add(1)
 	b.o.ErrorHook(err)
 }
-
-// pause waits and reports whether ctx goes on.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
-}

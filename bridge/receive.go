@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // hopeless reports whether an error of Receive is one that waiting doesn't cure.
@@ -21,7 +22,7 @@ func hopeless(err error) bool {
 
 // receive takes messages in hand as far as there is room.
 func (r *run) receive() {
-	if r.o.HoldOff > 0 && !pause(r.ctx, r.o.HoldOff) {
+	if r.o.HoldOff > 0 && !sleep.For(r.ctx, r.o.HoldOff) {
 		return
 	}
 	failures := 0
@@ -56,7 +57,7 @@ func (r *run) receive() {
 		case err != nil:
 			failures++
 			r.failed(fmt.Errorf("bridge: receive: %w", err))
-			if !pause(r.ctx, r.o.delay(failures)) {
+			if !sleep.For(r.ctx, r.o.delay(failures)) {
 				return
 			}
 			quiet = time.Now() // a source that isn't there isn't empty

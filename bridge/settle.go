@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // settleBatch is how many settles go in one call, and settleTries how often one without
@@ -37,7 +38,7 @@ func (r *run) settle() {
 		ctx, cancel := context.WithTimeout(r.settling, r.o.SettleTimeout)
 		err := r.from.Settle(ctx, s)
 		cancel()
-		if r.settled(s, tasks, err) && !pause(r.settling, r.o.Backoff.Min) {
+		if r.settled(s, tasks, err) && !sleep.For(r.settling, r.o.Backoff.Min) {
 			r.mu.Lock()
 			r.acks, r.ackers = nil, nil // no time left: they come again
 			r.mu.Unlock()
@@ -118,7 +119,7 @@ func (r *run) poison(t *task, why error, late bool) fate {
 			t.lost = true
 			r.mu.Unlock()
 			return kept
-		case tries < settleTries && unanswered(o.Err) && pause(r.settling, r.o.delay(tries)):
+		case tries < settleTries && unanswered(o.Err) && sleep.For(r.settling, r.o.delay(tries)):
 		default:
 			if o.Err != nil {
 				err = o.Err
@@ -231,7 +232,7 @@ func (r *run) extend(tasks []*task) {
 	r.mu.Unlock()
 	if cause != nil {
 		r.failed(fmt.Errorf("bridge: extend: %w", cause))
-		pause(r.settling, min(r.o.Backoff.Min, limit))
+		sleep.For(r.settling, min(r.o.Backoff.Min, limit))
 	}
 }
 

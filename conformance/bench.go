@@ -12,6 +12,7 @@ import (
 	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/broker/driver"
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // Bench is where a probe works: one entity of its own on one instance of the
@@ -131,7 +132,7 @@ func (b *Bench) Ensure(ctx context.Context, change func(*broker.Entity)) (broker
 	}
 	// A cluster may not yet count a node as back that another probe has killed.
 	err = c.Ensure(ctx, e)
-	for try := 1; try < attempts && b.Target.Real && errors.Is(err, broker.ErrUnavailable) && sleep(ctx, 2*time.Second); try++ {
+	for try := 1; try < attempts && b.Target.Real && errors.Is(err, broker.ErrUnavailable) && sleep.For(ctx, 2*time.Second); try++ {
 		b.Note("Ensure is tried again: %v", err)
 		err = c.Ensure(ctx, e)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // Publish publishes and records it. The receipts' own errors are the probe's to
@@ -55,7 +56,7 @@ func (b *Bench) Receive(ctx context.Context, r broker.Receiver, max int, within 
 			return nil, nil
 		case errors.Is(err, broker.ErrUnavailable) || errors.Is(err, broker.ErrBusy):
 			// It may come back within the time, as after a restart.
-			if !sleep(ctx, 20*time.Millisecond) {
+			if !sleep.For(ctx, 20*time.Millisecond) {
 				return nil, fmt.Errorf("receive: until the end of %s: %w", within, err)
 			}
 		case err != nil:

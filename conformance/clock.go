@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // Wait lets the broker's time pass: by its clock where that can be moved.
@@ -14,7 +15,7 @@ func (b *Bench) Wait(ctx context.Context, d time.Duration) error {
 		b.Instance.Advance(d)
 		return nil
 	}
-	if !sleep(ctx, d) {
+	if !sleep.For(ctx, d) {
 		return context.Cause(ctx)
 	}
 	return nil
@@ -26,16 +27,4 @@ func (b *Bench) Now() time.Time {
 		return b.Instance.Now()
 	}
 	return time.Now()
-}
-
-// sleep waits for d and reports whether ctx lasted so long.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // benchStore is a store that a probe has made.
@@ -132,7 +133,7 @@ const inHand = 5 * time.Second
 func (s benchStore) keepAt(ctx context.Context, d *broker.Delivery, enough func() bool) error {
 	for deadline := time.Now().Add(inHand); ; {
 		err := s.guard.Apply(ctx, d.Message, d.Position, func(Step) {})
-		if !errors.Is(err, ErrAgain) || enough != nil && enough() || time.Now().After(deadline) || !sleep(ctx, 20*time.Millisecond) {
+		if !errors.Is(err, ErrAgain) || enough != nil && enough() || time.Now().After(deadline) || !sleep.For(ctx, 20*time.Millisecond) {
 			return err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/boundary"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // ends is the usual set-up of a probe on hop 1: a publisher, and a receiver
@@ -105,7 +106,7 @@ func (b *Bench) reopen(ctx context.Context, old ends) (ends, error) {
 		case time.Since(gone) > lostFor:
 			return ends{}, fmt.Errorf("reopen: for %s: %w", lostFor, err)
 		}
-		if !sleep(ctx, 50*time.Millisecond) {
+		if !sleep.For(ctx, 50*time.Millisecond) {
 			return ends{}, fmt.Errorf("reopen: %w", err)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // probeAttempt. Anomaly: a poison message is given up too soon, or never, for
@@ -284,11 +285,11 @@ func (b *Bench) cancelled(ctx context.Context, e ends, m broker.Message) ([]brok
 	cancelAfter := time.Duration(b.Rand.IntN(2000)) * time.Microsecond
 	published := make(chan error, 1)
 	go func() {
-		sleep(ctx, publishAfter)
+		sleep.For(ctx, publishAfter)
 		_, err := b.MustPublish(ctx, e.pub, m)
 		published <- err
 	}()
-	sleep(ctx, cancelAfter)
+	sleep.For(ctx, cancelAfter)
 	cancel()
 	got := <-results
 	if err := <-published; err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // probePublishOrder. Anomaly: what was sent behind a lost request is stored before
@@ -160,7 +161,7 @@ func (b *Bench) struck(ctx context.Context, i Injection) error {
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
 	for i.Hits() == 0 {
-		if !sleep(ctx, 2*time.Millisecond) {
+		if !sleep.For(ctx, 2*time.Millisecond) {
 			return fmt.Errorf("no request was seen to be lost: %w", context.Cause(ctx))
 		}
 	}

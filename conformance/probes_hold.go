@@ -10,6 +10,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // probeClose. Anomaly: an orderly shutdown keeps what was in hand until its lease
@@ -279,7 +280,7 @@ func (b *Bench) ackIntoCut(ctx context.Context, holder broker.Receiver, d *broke
 	o := b.Settle(try, holder, d, broker.Ack, 0)
 	cancel()
 	for end := time.Now().Add(b.Target.busy()); i.Hits() == 0; { // an ack without an answer may be on its way still
-		if time.Now().After(end) || !sleep(ctx, 5*time.Millisecond) {
+		if time.Now().After(end) || !sleep.For(ctx, 5*time.Millisecond) {
 			return fmt.Errorf("the ack was not struck by the cut, and is %s", o.State)
 		}
 	}

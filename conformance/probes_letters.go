@@ -12,6 +12,7 @@ import (
 	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/broker/driver"
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // withLetters is ends with a dead-letter topic, and a receiver of that. The wishes
@@ -82,7 +83,7 @@ func probeAfterMax(ctx context.Context, b *Bench) error {
 	if b.Instance.Advance != nil {
 		// The broker has time to notice, and nobody receives as the clock is moved: a
 		// lease is counted from before the hand-over, and would seem to be over.
-		if !sleep(ctx, b.Target.patience()) {
+		if !sleep.For(ctx, b.Target.patience()) {
 			return context.Cause(ctx)
 		}
 		if err := b.Wait(ctx, held+slack(held)); err != nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/boundary"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // Network is what becomes of the bytes between clients and the broker. The zero value
@@ -181,7 +182,7 @@ func (b *Bench) untilGood(ctx context.Context, p broker.Publisher, m broker.Mess
 		switch {
 		case r.Verdict.OK() || time.Now().After(deadline):
 			return r, nil
-		case !sleep(ctx, 50*time.Millisecond):
+		case !sleep.For(ctx, 50*time.Millisecond):
 			return r, context.Cause(ctx)
 		}
 	}

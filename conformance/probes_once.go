@@ -10,6 +10,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // What the soak for the label exactly-once does.
@@ -130,7 +131,7 @@ func (s *once) publishSurely(ctx context.Context, p broker.Publisher, ms []broke
 		if ms = left; len(ms) == 0 {
 			return nil
 		}
-		if !sleep(ctx, time.Duration(try)*10*time.Millisecond) {
+		if !sleep.For(ctx, time.Duration(try)*10*time.Millisecond) {
 			return context.Cause(ctx)
 		}
 	}

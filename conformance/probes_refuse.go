@@ -10,6 +10,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 const (
@@ -89,7 +90,7 @@ func probeMissingEntity(ctx context.Context, b *Bench) error {
 		return err
 	}
 	verdict, took, why := b.tryMissing(ctx, c)
-	if !verdict.OK() && sleep(ctx, createWithin) {
+	if !verdict.OK() && sleep.For(ctx, createWithin) {
 		if again, _, _ := b.tryMissing(ctx, c); again.OK() {
 			b.Note("the second attempt was taken")
 			verdict = again

@@ -7,6 +7,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/boundary"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // probePartialRoute. Anomaly: a message is called refused, or stored, and some of the
@@ -115,7 +116,7 @@ func (b *Bench) onceThereIsRoom(ctx context.Context, e ends, full broker.Receive
 	defer cancel()
 	for {
 		tries++
-		if r = b.Publish(bounded, e.pub, m)[0]; r.Verdict.OK() || !sleep(bounded, b.Target.patience()/10) {
+		if r = b.Publish(bounded, e.pub, m)[0]; r.Verdict.OK() || !sleep.For(bounded, b.Target.patience()/10) {
 			break
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // probeSettleDurable. Anomaly: acks were confirmed, the broker's process dies, and
@@ -130,7 +131,7 @@ func (b *Bench) killUnderAcks(ctx context.Context, e ends, stock int) (acked, op
 		if err := b.Others(ctx); err != nil {
 			return nil, nil, err
 		}
-		sleep(ctx, quiet)
+		sleep.For(ctx, quiet)
 		acks, stop := context.WithCancel(ctx)
 		defer stop()
 		begun, result := make(chan struct{}), make(chan ackRun, 1)

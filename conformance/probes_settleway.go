@@ -8,6 +8,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/boundary"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // probeSettleOnItsWay. Anomalies: an ack that never reached the broker is reported
@@ -115,7 +116,7 @@ func (b *Bench) cancelledAck(ctx context.Context, e ends, again map[string]int) 
 			if time.Now().After(within) {
 				return errTakenBack
 			}
-			if !sleep(ctx, time.Millisecond) {
+			if !sleep.For(ctx, time.Millisecond) {
 				return context.Cause(ctx)
 			}
 		}
@@ -186,7 +187,7 @@ func hit(ctx context.Context, i Injection) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	for i.Hits() == 0 {
-		if !sleep(ctx, time.Millisecond) {
+		if !sleep.For(ctx, time.Millisecond) {
 			return errors.New("the fault never struck")
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // injectCommit arms a fault on the commit of one transactor, or where the broker's
@@ -151,7 +152,7 @@ func (b *Bench) resolve(ctx context.Context, x broker.Transactor, tx broker.Tran
 		b.history.Add(report.Broker, "resolve", l.m.ID, "%s", saidOf(o, err))
 		o.Err = err
 		l.end = o
-		if !x.Scope().Resolves || time.Now().After(end) || o.State == broker.Unknown && !sleep(ctx, 50*time.Millisecond) {
+		if !x.Scope().Resolves || time.Now().After(end) || o.State == broker.Unknown && !sleep.For(ctx, 50*time.Millisecond) {
 			break
 		}
 	}

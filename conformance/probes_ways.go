@@ -9,6 +9,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // takenWithin is how long a probe sends a message again until the broker takes it.
@@ -25,7 +26,7 @@ func (b *Bench) untilTaken(ctx context.Context, p broker.Publisher, m broker.Mes
 			return r, nil
 		}
 		again := r.Verdict == broker.Unknown || errors.Is(r.Err, broker.ErrUnavailable) || errors.Is(r.Err, broker.ErrBusy)
-		if !again || !sleep(ctx, 20*time.Millisecond) {
+		if !again || !sleep.For(ctx, 20*time.Millisecond) {
 			return r, fmt.Errorf("publish %q: %s: %w", m.ID, r.Verdict, r.Err)
 		}
 	}
@@ -211,7 +212,7 @@ func (b *Bench) Struck(ctx context.Context, i Injection) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	for i.Hits() == 0 {
-		if !sleep(ctx, 2*time.Millisecond) {
+		if !sleep.For(ctx, 2*time.Millisecond) {
 			return fmt.Errorf("the fault struck no request: %w", context.Cause(ctx))
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/conformance/report"
 	"github.com/onceline/onceline/internal/bubbletest"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -126,7 +127,7 @@ func TestProbeLeavesNothingBroken(t *testing.T) {
 		"a panic":            silenced(func(context.Context, func() error) error { panic("oh") }),
 		"stuck":              silenced(func(context.Context, func() error) error { <-free; return nil }),
 		"its time is over while the broker starts": func(ctx context.Context, b *Bench) error {
-			sleep(ctx, time.Minute-time.Second)
+			sleep.For(ctx, time.Minute-time.Second)
 			return b.Kill(ctx)
 		},
 	} {
@@ -146,7 +147,7 @@ func TestProbeLeavesNothingBroken(t *testing.T) {
 				Kill: func(ctx context.Context) error {
 					mu.Lock()
 					defer mu.Unlock()
-					down = !sleep(ctx, 20*time.Second)
+					down = !sleep.For(ctx, 20*time.Second)
 					return ctx.Err()
 				},
 			}

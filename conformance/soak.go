@@ -11,6 +11,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // Disturbance is something that is done to the nodes of a cluster while messages
@@ -273,7 +274,7 @@ func (s *soak) last(ctx context.Context) bool {
 		s.log.drained()
 		// Unsettled deliveries come again after their lease, in any order.
 		if rest := s.target.Lease; rest > 0 {
-			sleep(ctx, rest+time.Second)
+			sleep.For(ctx, rest+time.Second)
 		}
 	case <-ctx.Done():
 		s.log.trouble("the last message never came")
@@ -309,5 +310,5 @@ type soakBackoff struct{ next time.Duration }
 // wait pauses and reports whether ctx lasted so long.
 func (b *soakBackoff) wait(ctx context.Context) bool {
 	b.next = min(max(2*b.next, soakPause), soakLongest)
-	return sleep(ctx, b.next)
+	return sleep.For(ctx, b.next)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // txnStage is where transactions are played: an entity for outputs on a connection of
@@ -112,7 +113,7 @@ func (b *Bench) commitNow(ctx context.Context, tx broker.Transaction) broker.Out
 		b.history.Add(report.Broker, "commit", "", "%s", saidOf(o, err))
 		o.Err = err
 		passes := errors.Is(err, broker.ErrUnavailable) || errors.Is(err, broker.ErrBusy)
-		if o.State != broker.Unknown || errors.Is(err, broker.ErrUnknownOutcome) || !passes || !sleep(ctx, 50*time.Millisecond) {
+		if o.State != broker.Unknown || errors.Is(err, broker.ErrUnknownOutcome) || !passes || !sleep.For(ctx, 50*time.Millisecond) {
 			return o
 		}
 	}

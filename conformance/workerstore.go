@@ -11,6 +11,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // workerStores are what a worker can open, as RunIfWorker was told.
@@ -121,7 +122,7 @@ func begin(ctx context.Context, arrived <-chan struct{}, apply func() error) err
 			return err
 		default:
 		}
-		if !errors.Is(err, ErrAgain) || time.Now().After(deadline) || !sleep(ctx, 20*time.Millisecond) {
+		if !errors.Is(err, ErrAgain) || time.Now().After(deadline) || !sleep.For(ctx, 20*time.Millisecond) {
 			return err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // Log is what [Follow] reads, and how. Topic and Open are needed; the rest is a good
@@ -81,18 +82,7 @@ func (l *Log) pause(ctx context.Context, n int) bool {
 	if shift := max(n, 1) - 1; shift < 62 && l.Backoff.Min <= l.Backoff.Max>>shift {
 		bound = l.Backoff.Min << shift
 	}
-	return sleep(ctx, time.Duration(l.Rand()*float64(bound)))
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
-	}
+	return sleep.For(ctx, time.Duration(l.Rand()*float64(bound)))
 }
 
 // Follow reads log, each partition from behind its stored position, and applies the
@@ -180,7 +170,7 @@ func (f *follower[T]) session(ctx context.Context) (applied bool, err error) {
 	s.work, drained = context.WithCancel(context.WithoutCancel(ctx))
 	defer drained()
 	defer context.AfterFunc(life, func() {
-		if sleep(s.work, f.DrainTimeout) {
+		if sleep.For(s.work, f.DrainTimeout) {
 			drained()
 		}
 	})()

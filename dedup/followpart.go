@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // followed is what is read by one receiver.
@@ -160,7 +161,7 @@ func (s *followed[T]) apply(part *follows, ds []*broker.Delivery) bool {
 			if delay <= 0 {
 				delay = s.Backoff.Min
 			}
-			if !sleep(s.life, delay) {
+			if !sleep.For(s.life, delay) {
 				return false
 			}
 			continue

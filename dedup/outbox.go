@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // OutboxLanes is how many lanes the messages of a topic are divided into by their
@@ -167,7 +168,7 @@ func (out *Outbox[T]) tell(done chan struct{}) {
 		out.again = false
 		out.mu.Unlock()
 		out.tellOnce()
-		pause(out.ctx, out.o.Pause, nil)
+		sleep.For(out.ctx, out.o.Pause)
 	}
 }
 
@@ -207,18 +208,6 @@ func (out *Outbox[T]) Close(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("dedup: close outbox of %s: %w", out.topic, context.Cause(ctx))
 	}
-}
-
-// pause waits for d, ctx or wake, and reports whether ctx goes on.
-func pause(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-wake:
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }
 
 func checkMessage(m *broker.Message) error {

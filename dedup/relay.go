@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // RelayOptions says how a [Relay] works. The zero value is a good start.
@@ -216,7 +217,7 @@ func (r *Relay) verified(ctx context.Context) error {
 			return nil
 		}
 		r.failed(err)
-		if !pause(ctx, r.delay(failures), nil) {
+		if !sleep.For(ctx, r.delay(failures)) {
 			return nil
 		}
 	}
@@ -256,7 +257,7 @@ func (r *Relay) work(ctx, hard context.Context, first int) error {
 			if r.tx != nil && t.sent < r.o.Batch/2 {
 				// Four writes to the store for these few, and whoever adds to the outbox
 				// waits for them: more come together if half of the time is theirs.
-				pause(ctx, min(time.Since(began), r.o.Poll), nil)
+				sleep.For(ctx, min(time.Since(began), r.o.Poll))
 			}
 			continue
 		case r.woken.Load() != woken:
@@ -271,7 +272,7 @@ func (r *Relay) work(ctx, hard context.Context, first int) error {
 		if t.err == nil && !t.broken {
 			wake = r.wake
 		}
-		pause(ctx, wait, wake)
+		sleep.Until(ctx, wait, wake)
 	}
 	return nil
 }

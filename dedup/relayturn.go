@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // turn is one turn of a relay and how it went.
@@ -86,7 +87,7 @@ const settleTimeout = 5 * time.Second
 func outlive(ctx context.Context, by time.Duration) (_ context.Context, end func()) {
 	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
-		pause(longer, by, nil)
+		sleep.For(longer, by)
 		cancel()
 	})
 	return longer, func() { cancel(); stop() }

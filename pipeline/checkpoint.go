@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // errState: the operator's state can't be kept or restored.
@@ -194,7 +195,7 @@ func (r *run[T]) transact(ctx context.Context, f func(tx T) error, done *bool) e
 		if !again || errors.Is(err, ErrFenced) || ctx.Err() != nil {
 			return err
 		}
-		pause(ctx, min(r.delay(failures), time.Second))
+		sleep.For(ctx, min(r.delay(failures), time.Second))
 		if ctx.Err() != nil {
 			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
 		}

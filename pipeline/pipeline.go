@@ -10,6 +10,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // The errors of this package, to be tested with errors.Is.
@@ -132,7 +133,7 @@ func (p *Pipeline[T]) Run(ctx context.Context) error {
 		}
 		if ctx.Err() == nil {
 			p.o.ErrorHook(fmt.Errorf("pipeline %s begins anew: %w", p.name, err))
-			pause(ctx, p.delay(failures))
+			sleep.For(ctx, p.delay(failures))
 		}
 		if ctx.Err() != nil {
 			return fmt.Errorf("pipeline %s: stopped, and the next Run goes on from the last checkpoint: %w", p.name, err)
@@ -156,14 +157,4 @@ func (p *Pipeline[T]) delay(failures int) time.Duration {
 		bound = p.o.Backoff.Min << shift
 	}
 	return time.Duration((1 + p.o.Rand()) / 2 * float64(bound))
-}
-
-// pause waits for d or ctx.
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // begin makes the pipeline this process's own, resolves the last checkpoint, and
@@ -158,7 +159,7 @@ func (r *run[T]) resolve(ctx context.Context, row *dedup.CheckpointRow) error {
 		if forGood(err) {
 			return fmt.Errorf("%w: checkpoint %d: %w", ErrUnresolved, rec.number, err)
 		}
-		pause(ctx, min(r.delay(failures), time.Second))
+		sleep.For(ctx, min(r.delay(failures), time.Second))
 		if ctx.Err() != nil {
 			return fmt.Errorf("%w: checkpoint %d: %w: %w", ErrUnresolved, rec.number, context.Cause(ctx), err)
 		}

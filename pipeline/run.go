@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // run is one begin of a pipeline, from the last checkpoint to an error or a stop.
@@ -61,7 +62,7 @@ func (r *run[T]) once(ctx context.Context) (err error) {
 func outlive(ctx context.Context, by time.Duration) (_ context.Context, end func()) {
 	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
-		pause(longer, by)
+		sleep.For(longer, by)
 		cancel()
 	})
 	return longer, func() { cancel(); stop() }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 const (
@@ -93,7 +94,7 @@ func (p *publisher) As(target any) bool {
 func (p *publisher) batch(ctx context.Context, as *attempts) (*azservicebus.Sender, *azservicebus.MessageBatch, error) {
 	var last error
 	for try := range reopenTries {
-		if try > 0 && !pause(ctx, reopenWait) {
+		if try > 0 && !sleep.For(ctx, reopenWait) {
 			break
 		}
 		s, err := p.attached(ctx)
@@ -191,18 +192,6 @@ func (p *publisher) discard(s *azservicebus.Sender) {
 	}
 	p.sender = nil
 	p.closing.Go(func() { p.c.closings.bury(s) })
-}
-
-// pause waits and reports whether ctx still lives.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // Close ends the calls in flight and the link.

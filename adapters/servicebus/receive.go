@@ -11,6 +11,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 const (
@@ -128,7 +129,7 @@ func (r *receiver) attach(ctx context.Context) error {
 			r.sessions = true
 			break
 		}
-		if kind := kindOf(err); kind != broker.ErrUnavailable || try == reopenTries || !pause(ctx, reopenWait) {
+		if kind := kindOf(err); kind != broker.ErrUnavailable || try == reopenTries || !sleep.For(ctx, reopenWait) {
 			return failure(ctx, err, "open receiver %s", r.name)
 		}
 	}
@@ -292,7 +293,7 @@ func (r *receiver) backOff(ctx context.Context, fails int) bool {
 	if fails == 1 {
 		return ctx.Err() == nil
 	}
-	return pause(ctx, min(reopenWait<<min(fails, 10), maxBackOff))
+	return sleep.For(ctx, min(reopenWait<<min(fails, 10), maxBackOff))
 }
 
 func (r *receiver) ended(ctx context.Context) error {

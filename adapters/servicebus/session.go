@@ -11,6 +11,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 const (
@@ -43,7 +44,7 @@ func (r *receiver) receiveSession(ctx context.Context, max int, out *driver.Batc
 				return nil
 			}
 			if len(r.parked) >= maxParked {
-				pause(ctx, parkedWait)
+				sleep.For(ctx, parkedWait)
 				continue
 			}
 			err := r.accept(ctx)

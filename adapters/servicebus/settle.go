@@ -12,6 +12,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // settleWorkers is how many settles of one call are under way at a time. The SDK
@@ -271,7 +272,7 @@ func cut(s string, n int) string {
 // call before the last may have taken effect.
 func (r *receiver) byToken(ctx context.Context, as *attempts, call func(context.Context, *azservicebus.Receiver) error) (sent bool, err error) {
 	for try := range reopenTries {
-		if try > 0 && !pause(ctx, reopenWait) {
+		if try > 0 && !sleep.For(ctx, reopenWait) {
 			break
 		}
 		in, opened := r.sideways(ctx)

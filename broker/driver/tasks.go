@@ -23,7 +23,7 @@ func (t *Tasks) Go(f func()) bool {
 }
 
 // Do is Go, or calls f itself and returns after it: for what has to be done by
-// somebody.
+// somebody. So the caller must hold no lock that f takes.
 func (t *Tasks) Do(f func()) {
 	if !t.Go(f) {
 		f()

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // consumer is a process that consumes, as its cell sees it.
@@ -97,7 +99,7 @@ func (c *consumer) frozen(ctx context.Context) error {
 		if i := strings.LastIndexByte(string(stat), ')'); i >= 0 && strings.HasPrefix(string(stat[i+1:]), " T") {
 			return nil
 		}
-		if !pause(ctx, time.Millisecond) {
+		if !sleep.For(ctx, time.Millisecond) {
 			return context.Cause(ctx)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // consumerEnv tells a process that it is a consumer.
@@ -195,7 +196,7 @@ func (w *worker) run() error {
 	}
 	w.cut = g.cut
 	conn, err := broker.Open(opening, w.spec.Broker)
-	for errors.Is(err, broker.ErrUnavailable) && pause(opening, retryDelay) { // a busy machine
+	for errors.Is(err, broker.ErrUnavailable) && sleep.For(opening, retryDelay) { // a busy machine
 		conn, err = broker.Open(opening, w.spec.Broker)
 	}
 	if err != nil {
@@ -318,7 +319,7 @@ func (w *worker) follow(ctx context.Context, conn broker.Conn, p position) error
 				if errors.Is(err, broker.ErrClosed) {
 					return err
 				}
-				pause(ctx, retryDelay)
+				sleep.For(ctx, retryDelay)
 			}
 			continue
 		}
@@ -346,7 +347,7 @@ func (w *worker) followed(ctx context.Context, r broker.Receiver, p position, pr
 		}
 		w.tell(event{Event: note, Note: err.Error()})
 		if errors.Is(err, dedup.ErrFenced) || errors.Is(err, broker.ErrUnavailable) || errors.Is(err, broker.ErrUnknownOutcome) {
-			if !pause(ctx, retryDelay) {
+			if !sleep.For(ctx, retryDelay) {
 				return prev, ctx.Err()
 			}
 			if prev, err = p.load(ctx); err == nil {
@@ -390,16 +391,4 @@ func (w *worker) retarget(ds []broker.Delivery) string {
 		}
 	}
 	return ds[0].ID
-}
-
-// pause waits, and reports whether ctx lasted so long.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/conformance"
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/sleep"
 	"github.com/onceline/onceline/localstack"
 )
 
@@ -92,7 +93,7 @@ func (d disturbance) inSync(ctx context.Context, e broker.Entity, nodes int) (lo
 		case err == nil:
 			err = fmt.Errorf("%d of %d nodes have all of it", r.InSync, nodes)
 		}
-		if !pause(ctx, syncPoll) {
+		if !sleep.For(ctx, syncPoll) {
 			return r, fmt.Errorf("replication: %w", err)
 		}
 	}
@@ -113,7 +114,7 @@ func (d disturbance) kill(ctx context.Context, e broker.Entity, tell teller) err
 		return err
 	}
 	tell("node %d, the leader, was killed by SIGKILL", r.Leader)
-	if !pause(ctx, d.down) {
+	if !sleep.For(ctx, d.down) {
 		return context.Cause(ctx)
 	}
 	return d.start(ctx, e, r.Leader, tell)
@@ -148,7 +149,7 @@ func (d disturbance) cutOff(ctx context.Context, e broker.Entity, tell teller) e
 		return err
 	}
 	tell("node %d, the leader, was cut off from the others", r.Leader)
-	lasted := pause(ctx, d.cut)
+	lasted := sleep.For(ctx, d.cut)
 	if err := d.Heal(r.Leader); err != nil {
 		return err
 	}
@@ -178,18 +179,6 @@ func (d disturbance) restart(ctx context.Context, e broker.Entity, tell teller) 
 		}
 	}
 	return nil
-}
-
-// pause waits, and reports whether ctx lasted so long.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // onCluster is a target of a cluster: the vendor's own servers on this machine.
