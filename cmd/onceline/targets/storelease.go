@@ -2,6 +2,7 @@ package targets
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"sync/atomic"
@@ -31,14 +32,14 @@ func leaseStores(server *storeServer) []conformance.Store {
 	return stores
 }
 
-// lease is a lease whose effects take place in the same Redis, by commands of their
-// own.
+// lease is a lease whose effects take place in the same Redis, on a connection of their
+// own: the store's is closed when its consumer freezes in the middle of an extension.
 type lease struct {
 	*dedup.Lease
 	*losingLease
-	client rueidis.Client
-	prefix string
-	fenced bool
+	store, client rueidis.Client
+	prefix        string
+	fenced        bool
 }
 
 func openLease(ctx context.Context, address string, fenced bool) (conformance.Guard, error) {
@@ -48,19 +49,21 @@ func openLease(ctx context.Context, address string, fenced bool) (conformance.Gu
 	}
 	// A consumer that was frozen for longer than a client waits for its own ping would
 	// find the connection closed, and not do what it was about to.
-	client, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{u.Host}, DisableCache: true, ForceSingleClient: true,
-		ConnWriteTimeout: time.Minute, Dialer: net.Dialer{Timeout: 5 * time.Second, KeepAlive: -1}})
-	if err != nil {
+	dial := rueidis.ClientOption{InitAddress: []string{u.Host}, DisableCache: true, ForceSingleClient: true,
+		ConnWriteTimeout: time.Minute, Dialer: net.Dialer{Timeout: 5 * time.Second, KeepAlive: -1}}
+	l := &lease{losingLease: &losingLease{}, prefix: name + ":", fenced: fenced}
+	if l.store, err = rueidis.NewClient(dial); err != nil {
 		return nil, err
 	}
-	prefix := name + ":"
-	store, err := redis.New(ctx, client, redis.Options{Prefix: prefix, Window: time.Hour})
-	if err != nil {
-		client.Close()
+	if l.client, err = rueidis.NewClient(dial); err != nil {
+		l.store.Close()
 		return nil, err
 	}
-	l := &losingLease{LeaseDriver: store}
-	return &lease{dedup.NewLease(l, "probe", dedup.LeaseOptions{Lease: probeLease}), l, client, prefix, fenced}, nil
+	if l.LeaseDriver, err = redis.New(ctx, l.store, redis.Options{Prefix: l.prefix, Window: time.Hour}); err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	l.Lease = dedup.NewLease(l.losingLease, "probe", dedup.LeaseOptions{Lease: probeLease})
+	return l, nil
 }
 
 // Apply implements [conformance.Guard].
@@ -112,6 +115,7 @@ func (l *lease) Effects(ctx context.Context, id string) (int, error) {
 
 // Close implements [conformance.Guard].
 func (l *lease) Close() error {
+	l.store.Close()
 	l.client.Close()
 	return nil
 }

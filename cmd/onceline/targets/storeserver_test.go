@@ -1,11 +1,16 @@
 package targets
 
 import (
+	"context"
 	"os"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/redis/rueidis"
+
+	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/conformance"
 	"github.com/onceline/onceline/conformance/report"
 	"github.com/onceline/onceline/localstack"
@@ -16,7 +21,6 @@ import (
 // stops it.
 func TestLocalStores(t *testing.T) {
 	t.Parallel()
-	required := strings.Split(os.Getenv("ONCELINE_REQUIRE"), ",")
 	for _, c := range []struct {
 		name   string
 		server *storeServer
@@ -29,9 +33,7 @@ func TestLocalStores(t *testing.T) {
 		{"mariadb", &storeServer{start: localstack.StartMariaDB, prepare: prepareMySQL}, mysqlStores, []string{"effect.inbox.*", "effect.call.*", "effect.position.*"}, 11},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if os.Getenv("ONCELINE_LOCAL") != "1" && !slices.Contains(required, c.name) {
-				t.Skipf("runs a real server: needs ONCELINE_LOCAL=1 or ONCELINE_REQUIRE=%s", c.name)
-			}
+			needServer(t, c.name)
 			target := Memory()
 			target.Private, target.Stores = nil, c.stores(c.server)
 			c.server.shared(&target)
@@ -58,5 +60,51 @@ func TestLocalStores(t *testing.T) {
 				t.Error("the server outlived its target")
 			}
 		})
+	}
+}
+
+// A lease's extension that gets no answer in time, as that of a frozen consumer, costs
+// the store its connection. The effect must not go down with it: the probe would take a
+// lease for a fence.
+func TestLocalStoresLeaveTheZombieItsEffect(t *testing.T) {
+	t.Parallel()
+	needServer(t, "redis")
+	ctx := t.Context()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	server := &storeServer{start: localstack.StartRedis}
+	address, _, err := server.make(ctx)
+	must(err)
+	defer server.db.Close(context.Background())
+	admin, err := rueidis.NewClient(rueidis.MustParseURL(server.db.URL()))
+	must(err)
+	defer admin.Close()
+	guard, err := openLease(ctx, address, false)
+	must(err)
+	defer guard.Close()
+
+	said := guard.Apply(ctx, broker.Message{ID: "m"}, broker.Position{}, func(s conformance.Step) {
+		if s != conformance.Claimed {
+			return
+		}
+		must(admin.Do(ctx, admin.B().ClientPause().Timeout(2*probeLease.Milliseconds()).Write().Build()).Error())
+		for end, clients := time.Now().Add(probeLease), ""; !strings.Contains(clients, "blocked_clients:1") && time.Now().Before(end); {
+			clients, err = admin.Do(ctx, admin.B().Info().Section("clients").Build()).ToString()
+			must(err)
+		}
+	})
+	if n, err := guard.Effects(ctx, "m"); n != 1 || err != nil {
+		t.Errorf("applied %d times (%v): %v", n, err, said)
+	}
+}
+
+func needServer(t *testing.T, name string) {
+	t.Helper()
+	if os.Getenv("ONCELINE_LOCAL") != "1" && !slices.Contains(strings.Split(os.Getenv("ONCELINE_REQUIRE"), ","), name) {
+		t.Skipf("runs a real server: needs ONCELINE_LOCAL=1 or ONCELINE_REQUIRE=%s", name)
 	}
 }
