@@ -173,12 +173,13 @@ func Schemes() []string {
 //	import _ "github.com/onceline/onceline/adapters/nats"
 //
 // A parameter that the adapter doesn't know is an error. No error of Open shows
-// the URL's password or parameters. Several hosts are separated by commas.
+// the URL's password or parameters. Several hosts are separated by commas; an @ behind
+// them is written %40.
 func Open(ctx context.Context, rawURL string) (Conn, error) {
 	u, err := parseURL(rawURL)
 	if err != nil || Spilled(u) {
 		// The cause would print the URL and what is secret in it.
-		return nil, fmt.Errorf("open: %w: not a URL (/ ? # and %% in a password or key must be percent-encoded, and @ in a path)", ErrInvalid)
+		return nil, fmt.Errorf("open: %w: not a URL (/ ? # and %% in a password or key must be percent-encoded, and @ in a path or parameter)", ErrInvalid)
 	}
 	openers.RLock()
 	open := openers.m[u.Scheme]
@@ -192,17 +193,12 @@ func Open(ctx context.Context, rawURL string) (Conn, error) {
 	return open(ctx, u)
 }
 
-// Spilled reports whether a URL has an @ behind its host, other than in a parameter's
-// value. Then a password with / ? or # in it may have been taken for host, path or
-// parameter, and no part of the URL may be shown. [Open] refuses such a URL; this is for
-// adapters that read one by themselves.
+// Spilled reports whether a URL has an unescaped @ behind its host. Then a password with
+// / ? or # in it may have been taken for host, path or parameter, and no part of the URL
+// may be shown. [Open] refuses such a URL; this is for adapters that read one by
+// themselves.
 func Spilled(u *url.URL) bool {
-	for parameter := range strings.SplitSeq(u.RawQuery, "&") {
-		if name, _, _ := strings.Cut(parameter, "="); strings.Contains(name, "@") {
-			return true
-		}
-	}
-	return strings.Contains(u.EscapedPath()+u.EscapedFragment(), "@")
+	return strings.Contains(u.EscapedPath()+u.RawQuery+u.EscapedFragment(), "@")
 }
 
 // parseURL is url.Parse for URLs that may list several hosts, each with a port,
