@@ -165,6 +165,37 @@ func TestProbeLeavesNothingBroken(t *testing.T) {
 	}
 }
 
+// unready is a broker that refuses every entity, and counts.
+type unready struct {
+	broker.Conn
+	why   error
+	asked int
+}
+
+func (u *unready) Ensure(context.Context, broker.Entity) error { u.asked++; return u.why }
+func (u *unready) Close(context.Context) error                 { return nil }
+
+func TestEnsureAsksARealBrokerAgainThatIsAway(t *testing.T) {
+	for _, c := range []struct {
+		real  bool
+		why   error
+		asked int
+	}{{true, broker.ErrUnavailable, attempts}, {true, broker.ErrInvalid, 1}, {false, broker.ErrUnavailable, 1}} {
+		bubbletest.Run(t, func(t *testing.T) {
+			conn := &unready{why: c.why}
+			shared := &Instance{Open: func(context.Context) (broker.Conn, error) { return conn, nil }}
+			p := Probe{"made-up", claims(boundary.SettleAnswer), 0, func(ctx context.Context, b *Bench) error {
+				_, err := b.Ensure(ctx, nil)
+				return err
+			}}
+			f := runProbe(t.Context(), &Target{Real: c.real}, shared, p, Options{Timeout: time.Minute})[0]
+			if conn.asked != c.asked || f.Verdict != report.Failed {
+				t.Errorf("%+v: asked %d times; %s: %s", c, conn.asked, f.Verdict, f.Reason)
+			}
+		})
+	}
+}
+
 func TestProbeThatNeedsWhatIsNotThere(t *testing.T) {
 	for _, need := range []Need{NeedFault, NeedCut, NeedLoss, NeedNetwork, NeedRestart, NeedKill} {
 		f := made(t.Context(), need, func(context.Context, *Bench) error { panic("run all the same") })

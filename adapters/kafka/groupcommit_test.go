@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"sync/atomic"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -36,7 +37,7 @@ func TestGroupCommitsLikeTheLast(t *testing.T) {
 			}
 			for i, d := range receive(t, r, 4) {
 				if i == refused {
-					c.ControlKey(int16(kmsg.OffsetCommit), rebalanceInProgress)
+					c.ControlKey(int16(kmsg.OffsetCommit), refuseCommit(kerr.RebalanceInProgress))
 				}
 				wantStates(t, settle(t, r, broker.Ack, d), broker.Confirmed)
 				at, bySDK := committedAt(t, conn, "g", 0), cl.CommittedOffsets()["t"][0].Offset
@@ -48,10 +49,31 @@ func TestGroupCommitsLikeTheLast(t *testing.T) {
 	}
 }
 
-func rebalanceInProgress(req kmsg.Request) (kmsg.Response, error, bool) {
-	topic := req.(*kmsg.OffsetCommitRequest).Topics[0]
-	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
-	resp.Topics = []kmsg.OffsetCommitResponseTopic{{Topic: topic.Topic, TopicID: topic.TopicID,
-		Partitions: []kmsg.OffsetCommitResponseTopicPartition{{ErrorCode: kerr.RebalanceInProgress.Code}}}}
-	return resp, nil, true
+// Its heartbeats are answered well, so nothing but the commit tells the member.
+func TestGroupJoinsAgainAfterAFencedCommit(t *testing.T) {
+	t.Parallel()
+	c, _ := cluster(t, 1)
+	conn := dial(t, c)
+	publish(t, openPublisher(t, conn, "t"), messages(2, 0)...)
+	r := openReceiver(t, conn, "t/g")
+	ds := receive(t, r, 2)
+	wantStates(t, settle(t, r, broker.Ack, ds[0]), broker.Confirmed)
+	var joined atomic.Bool
+	c.ControlKey(int16(kmsg.JoinGroup), func(kmsg.Request) (kmsg.Response, error, bool) {
+		joined.Store(true)
+		return nil, nil, false
+	})
+	c.ControlKey(int16(kmsg.OffsetCommit), refuseCommit(kerr.UnknownMemberID))
+	wantStates(t, settle(t, r, broker.Ack, ds[1]), broker.LeaseLost)
+	eventually(t, "a join", joined.Load)
+}
+
+func refuseCommit(why *kerr.Error) func(kmsg.Request) (kmsg.Response, error, bool) {
+	return func(req kmsg.Request) (kmsg.Response, error, bool) {
+		topic := req.(*kmsg.OffsetCommitRequest).Topics[0]
+		resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
+		resp.Topics = []kmsg.OffsetCommitResponseTopic{{Topic: topic.Topic, TopicID: topic.TopicID,
+			Partitions: []kmsg.OffsetCommitResponseTopicPartition{{ErrorCode: why.Code}}}}
+		return resp, nil, true
+	}
 }

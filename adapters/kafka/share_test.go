@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -69,6 +70,26 @@ func TestShareSettlesOneByOne(t *testing.T) {
 	wantStates(t, settle(t, r, broker.Ack, ds[2]), broker.Confirmed)
 	if left := tryReceive(t, r, 1, 200*time.Millisecond); len(left) > 0 {
 		t.Fatalf("settled messages came again: %v", ids(left))
+	}
+}
+
+// The broker says of a consumer group's name that it has no such share group.
+func TestShareGroupWhoseNameIsTaken(t *testing.T) {
+	t.Parallel()
+	c, _ := cluster(t, 1)
+	c.ControlKey(int16(kmsg.ShareGroupHeartbeat), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		resp := req.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse)
+		resp.ErrorCode = kerr.GroupIDNotFound.Code
+		return resp, nil, true
+	})
+	ctx := ctxOf(t, mustCome)
+	r, err := shareConn(t, c).OpenReceiver(ctx, "t/g")
+	if err == nil {
+		_, err = r.Receive(ctx, 1)
+	}
+	if err == nil || ctx.Err() != nil || !strings.Contains(err.Error(), "a group of another type") {
+		t.Errorf("%v; the context: %v", err, ctx.Err())
 	}
 }
 

@@ -51,7 +51,8 @@ ones that differ between two copies of what seems to be one message.
 
 Exit codes: 0 all that was received is settled; 1 a settle has failed: the message comes
 again; 2 a wrong command line; 3 the broker can't be reached, at the start or when nothing
-has come, or an interrupt. With --follow an interrupt is the end, and 0.`,
+has come, or an interrupt. With --follow an interrupt is the end, and 0, and a broker that
+goes away is waited for, Pub/Sub and Service Bus without a word.`,
 		Example: `  onceline sub --url nats://127.0.0.1:4222 --subscription orders/billing --topic orders --ensure --follow
   onceline sub --url kafka://127.0.0.1:9092 --subscription orders/billing --count 10 --json
   onceline sub --url URL --topic T --subscription S --ensure --dead-letter D --settle dead-letter --reason 'cannot be parsed' --count 1`,

@@ -22,8 +22,8 @@
 // (PS-F-21, PS-F-38); retention (PS-F-24); filters; Seek.
 //
 // Where documentation is silent the answers are those of the vendor's own
-// emulator, version 0.8.20, which the tests are run against by hand
-// (ONCELINE_PUBSUB=host:port go test -run TestReal). It takes more than the
+// emulator, version 0.8.20, which the tests are run against too
+// (ONCELINE_LOCAL=1 go test -run TestReal). It takes more than the
 // service does (long attributes, several keys in a request) and ignores retry
 // policies; there the documentation is followed.
 //

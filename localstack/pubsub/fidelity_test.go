@@ -1,7 +1,6 @@
 package pubsub
 
 import (
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -19,15 +18,8 @@ func TestFidelity(t *testing.T) {
 	fidelity(t, r, false)
 }
 
-// TestReal asks the vendor's emulator, or anything else that speaks the protocol
-// without credentials. It takes half a minute, for leases end in real time.
-func TestReal(t *testing.T) {
-	addr := os.Getenv("ONCELINE_PUBSUB")
-	if addr == "" {
-		t.Skip("ONCELINE_PUBSUB names no server")
-	}
-	fidelity(t, dial(t, addr), true)
-}
+// FidelityOf asks the same of another server, for TestReal.
+func FidelityOf(t *testing.T, addr string) { fidelity(t, dial(t, addr), true) }
 
 func fidelity(t *testing.T, r *rig, real bool) {
 	for _, once := range []bool{false, true} {
