@@ -18,12 +18,12 @@ var once = gax.WithRetry(func() gax.Retryer { return nil })
 // by later calls, for gRPC writes to it before a call returns, and not after.
 type through struct {
 	to   peer.Peer
-	opts [2]gax.CallOption
+	opts [3]gax.CallOption
 }
 
 var throughs = sync.Pool{New: func() any {
 	t := new(through)
-	t.opts = [2]gax.CallOption{once, gax.WithGRPCOptions(grpc.Peer(&t.to))}
+	t.opts = [3]gax.CallOption{once, gax.WithGRPCOptions(grpc.Peer(&t.to)), byPublishCodec}
 	return t
 }}
 
