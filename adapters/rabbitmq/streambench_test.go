@@ -141,6 +141,9 @@ func streamReceiveRatio(b *testing.B, target string, batch, size int) {
 			b.Fatal(err)
 		}
 	}
+	// A run's worth always waits, so that who reads ahead does it in its own time.
+	fillTheirs(n, batch)
+	fillOurs(n, batch)
 	paired.Compare(b, n, func() time.Duration {
 		fillTheirs(n, batch)
 		// As many chunks as there should be on their way at once, from here on:

@@ -2,6 +2,7 @@ package rabbitmq
 
 import (
 	"context"
+	"math"
 	"sync"
 	"time"
 
@@ -18,10 +19,9 @@ import (
 //
 // Messages pass through two places: the queue here, and the caller's hands. Only
 // the second counts as a delivery. The protocol sends whole chunks, as they were
-// written, one for each credit. A Receive that finds nothing here gives credit
-// for about as many chunks as hold what it asks for; one that nearly empties the
-// queue gives it for one chunk ahead. What lies here costs memory and nothing
-// else: no lease runs, and the messages stay in the stream.
+// written, one for each credit. A Receive that leaves too little for the next gives
+// credit for several like it, which the broker sends in one go. What lies here costs
+// memory and nothing else: no lease runs, and the messages stay in the stream.
 type streamReceiver struct {
 	conn    *streamConn
 	stream  string
@@ -55,8 +55,8 @@ type streamReceiver struct {
 const (
 	// maxLined bounds the messages that wait for an earlier one of their key.
 	maxLined = 10_000
-	// maxCredit is for how many chunks a Receive gives credit at most.
-	maxCredit = 16
+	// A Receive gives credit for batchesAhead like it, and for maxCredit chunks at most.
+	batchesAhead, maxCredit = 8, 16
 	// subscriptionID is the only one on its link.
 	subscriptionID = 0
 )
@@ -87,7 +87,7 @@ func (r *streamReceiver) Receive(ctx context.Context, max int, out *driver.Batch
 		r.mu.Lock()
 		due := r.promote(r.conn.s.now())
 		r.handOut(max, out)
-		l, credit := r.demand(max, out.Len())
+		l, credit := r.demand(max)
 		err := r.err
 		r.mu.Unlock()
 		if credit > 0 {
@@ -110,22 +110,15 @@ func (r *streamReceiver) Receive(ctx context.Context, max int, out *driver.Batch
 	}
 }
 
-// demand returns the credit to give for a Receive of max that has got n. r.mu is
-// held.
-func (r *streamReceiver) demand(max, n int) (*streamLink, int) {
+// demand returns the credit to give after a Receive of max. r.mu is held.
+func (r *streamReceiver) demand(max int) (*streamLink, int) {
 	p := r.part
-	if p == nil || r.waiting >= maxLined {
+	if p == nil || r.waiting >= maxLined || r.ready.len() >= max {
 		return nil, 0
 	}
-	want := 0
-	switch {
-	case n == 0:
-		want = min(1+(max-1)/r.perChunk, maxCredit)
-	case r.ready.len() < max:
-		want = 1
-	}
+	want := int(min(math.Ceil(batchesAhead*float64(max)/float64(r.perChunk)), maxCredit))
 	give := want - r.credit
-	if give <= 0 {
+	if give < r.credit { // more than half is left
 		return nil, 0
 	}
 	r.credit = want
