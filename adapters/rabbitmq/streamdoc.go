@@ -36,8 +36,9 @@
 // 3.11 on; before, each gets every message. A new name begins at the first message
 // there is, or where StartFrom says, which is asked for the partition STREAM.
 // Chunks come as they were written, for credit that Receive gives: for about as
-// many as hold eight times what it asks for, 16 at most. What has arrived and isn't
-// handed out costs memory alone: no lease runs, and Delivery.Lease is zero.
+// many as hold what it asks for, up to eight times that within 256 KiB, and 16 at
+// most. What has arrived and isn't handed out costs memory alone: no lease runs, and
+// Delivery.Lease is zero.
 //
 // An ack is noted, and what is settled without a gap is stored as the offset and
 // asked for in one go: Confirmed if that covers the message, Pending until it

@@ -49,14 +49,18 @@ type streamReceiver struct {
 	waiting  int             // messages that wait for an earlier one of their key
 	credit   int             // chunks that the broker may send
 	perChunk int             // messages, about
+	size     int             // of the last chunk, in bytes
 	err      error           // for Receive, until a session works
 }
 
 const (
 	// maxLined bounds the messages that wait for an earlier one of their key.
 	maxLined = 10_000
-	// A Receive gives credit for batchesAhead like it, and for maxCredit chunks at most.
-	batchesAhead, maxCredit = 8, 16
+	// maxCredit is for how many chunks a Receive gives credit at most.
+	maxCredit = 16
+	// More than the next batch is asked for up to batchesAhead and bytesAhead, for the
+	// answer to a settle waits behind it.
+	batchesAhead, bytesAhead = 8, 256 << 10
 	// subscriptionID is the only one on its link.
 	subscriptionID = 0
 )
@@ -110,13 +114,15 @@ func (r *streamReceiver) Receive(ctx context.Context, max int, out *driver.Batch
 	}
 }
 
-// demand returns the credit to give after a Receive of max. r.mu is held.
-func (r *streamReceiver) demand(max int) (*streamLink, int) {
+// demand returns the credit to give after a Receive of limit. r.mu is held.
+func (r *streamReceiver) demand(limit int) (*streamLink, int) {
 	p := r.part
-	if p == nil || r.waiting >= maxLined || r.ready.len() >= max {
+	if p == nil || r.waiting >= maxLined || r.ready.len() >= limit {
 		return nil, 0
 	}
-	want := int(min(math.Ceil(batchesAhead*float64(max)/float64(r.perChunk)), maxCredit))
+	batch := float64(limit) / float64(r.perChunk) // in chunks
+	ahead := min(batchesAhead*batch, float64(bytesAhead/max(r.size, 1)))
+	want := int(min(math.Ceil(max(batch, ahead)), maxCredit))
 	give := want - r.credit
 	if give < r.credit { // more than half is left
 		return nil, 0

@@ -239,8 +239,8 @@ func (r *streamReceiver) deliver(l *streamLink, c streamCursor) error {
 	if c.bad {
 		return errFrame
 	}
-	if kind != 0 {
-		return nil
+	if kind != 0 { // the broker's own: it has no messages, and has taken a credit
+		data, records, sum = nil, 0, 0
 	}
 	if crc32.ChecksumIEEE(data) != sum {
 		return fmt.Errorf("%w: the chunk at %d has a bad checksum", errFrame, first)
@@ -256,7 +256,9 @@ func (r *streamReceiver) deliver(l *streamLink, c streamCursor) error {
 		return nil // after our turn
 	}
 	r.credit = max(r.credit-1, 0)
-	r.perChunk = max(1, (min(r.perChunk, 8*records)+records)/2)
+	if records > 0 {
+		r.perChunk, r.size = (min(r.perChunk, 8*records)+records)/2, size
+	}
 	entries := p.entries
 	for len(entries) > 0 && entries[0].offset < part.start {
 		entries = entries[1:] // the chunk begins before where we do
