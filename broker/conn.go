@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/url"
@@ -198,7 +199,7 @@ func Open(ctx context.Context, rawURL string) (Conn, error) {
 // may be shown. [Open] refuses such a URL; this is for adapters that read one by
 // themselves.
 func Spilled(u *url.URL) bool {
-	return strings.Contains(u.EscapedPath()+u.RawQuery+u.EscapedFragment(), "@")
+	return strings.Contains(cmp.Or(u.RawPath, u.Path)+u.RawQuery+cmp.Or(u.RawFragment, u.Fragment), "@")
 }
 
 // parseURL is url.Parse for URLs that may list several hosts, each with a port,
@@ -218,6 +219,9 @@ func parseURL(raw string) (*url.URL, error) {
 	for i := range hosts {
 		if len(hosts) > 1 && hosts[i] == "" {
 			return nil, fmt.Errorf("empty host: %w", ErrInvalid)
+		}
+		if strings.ContainsAny(hosts[i], ";&=") || !strings.HasPrefix(hosts[i], "[") && strings.Count(hosts[i], ":") > 1 {
+			return nil, fmt.Errorf("more than a host and its port: %w", ErrInvalid)
 		}
 		if _, err := url.Parse(scheme + "://" + hosts[i]); err != nil {
 			return nil, err

@@ -108,23 +108,17 @@ func (s *sources) database(ctx context.Context, flag, source string) (*audit.Dat
 	if d := s.open[source]; d != nil {
 		return d, nil
 	}
-	scheme, rest, ok := strings.Cut(source, "://")
 	var d *audit.Database
-	var err error
+	kind, where, err := parseDatabase(source)
 	switch {
-	case ok && (scheme == "postgres" || scheme == "postgresql"):
-		d, err = auditPostgres(flag, source)
-	case ok && (scheme == "mysql" || scheme == "mariadb"):
-		d, err = auditMySQL(flag, source, s.timeout)
-	case ok && scheme == "sqlite":
-		if rest, err = url.PathUnescape(rest); err != nil {
-			return nil, fmt.Errorf("audit: --%s: sqlite://PATH with an escape that isn't one", flag)
-		}
-		d, err = auditSQLite(flag, rest)
-	case ok: // it may hold a password
-		return nil, fmt.Errorf("audit: --%s: neither postgres://…, mysql://…, sqlite://PATH nor a path", flag)
+	case err != nil:
+		return nil, fmt.Errorf("audit: --%s: %w", flag, err)
+	case kind == audit.Postgres:
+		d, err = auditPostgres(flag, where)
+	case kind == audit.MySQL:
+		d, err = auditMySQL(flag, where, s.timeout)
 	default:
-		d, err = auditSQLite(flag, source)
+		d, err = auditSQLite(flag, where)
 	}
 	if err != nil {
 		return nil, err

@@ -38,7 +38,7 @@ func TestSubTellsADeadBrokerFromAnEmptyQueue(t *testing.T) {
 func TestSpilledPasswordsAreNotShown(t *testing.T) {
 	t.Parallel()
 	for _, scheme := range []string{"kafka", "nats", "pubsub", "rabbitmq", "servicebus", "sqs"} {
-		for _, rest := range []string{"u:12?SECRET@h", "u:12?SECRET=x@h", "u:p@SECRET?a=b@h", "SECRET/x@h", "u:12/SECRET@h", "SECRET#x@h"} {
+		for _, rest := range []string{"u:12?SECRET@h", "u:12?SECRET=x@h", "u:p@SECRET?a=b@h", "SECRET/x@h", "u:12/SECRET@h", "SECRET#x@h", "h;password=SECRET", "u:SECRET:1"} {
 			stdout, stderr, code := onceline(t.Context(), "verify", "--target", scheme+"://"+rest)
 			if code != report.ExitUsage || strings.Contains(stdout+stderr, "SECRET") || !strings.Contains(stderr, "percent-encoded") {
 				t.Errorf("%s://%s: exit %d: %s", scheme, rest, code, stderr)

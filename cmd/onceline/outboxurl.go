@@ -18,6 +18,7 @@ import (
 	"github.com/onceline/onceline/bridge"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/dedup/audit"
 	"github.com/onceline/onceline/dedup/mysql"
 	"github.com/onceline/onceline/dedup/postgres"
 	"github.com/onceline/onceline/dedup/sqlite"
@@ -62,26 +63,20 @@ func openOutbox(ctx context.Context, from, schema string, migrate bool, workers 
 // openDatabase is openOutbox for what the flag named flag gives; keep is how long marks
 // of an inbox are kept, zero as long as the store does by itself.
 func openDatabase(ctx context.Context, flag, from, schema string, migrate bool, workers int, keep time.Duration) (*outbox, error) {
-	scheme, rest, ok := strings.Cut(from, "://")
+	kind, where, err := parseDatabase(from)
 	switch {
 	case from == "":
 		return nil, fmt.Errorf("no outbox: give %s, or set %s", flag, outboxEnv)
-	case ok && (scheme == "postgres" || scheme == "postgresql"):
-		return openPostgres(ctx, flag, from, schema, migrate, workers, keep)
+	case err != nil:
+		return nil, fmt.Errorf("%s: %w", flag, err)
+	case kind == audit.Postgres:
+		return openPostgres(ctx, flag, where, schema, migrate, workers, keep)
 	case schema != "":
 		return nil, errors.New("--schema is for PostgreSQL")
-	case ok && (scheme == "mysql" || scheme == "mariadb"):
-		return openMySQL(ctx, flag, from, migrate, workers, keep)
-	case ok && scheme == "sqlite":
-		path, err := url.PathUnescape(rest)
-		if err != nil {
-			return nil, errors.New(flag + ": sqlite://PATH with an escape that isn't one")
-		}
-		return openSQLite(ctx, flag, path, migrate, keep)
-	case ok: // may hold a password
-		return nil, errors.New(flag + ": neither postgres://…, mysql://…, mariadb://… nor sqlite://PATH")
+	case kind == audit.MySQL:
+		return openMySQL(ctx, flag, where, migrate, workers, keep)
 	}
-	return openSQLite(ctx, flag, from, migrate, keep)
+	return openSQLite(ctx, flag, where, migrate, keep)
 }
 
 func openSQLite(ctx context.Context, flag, path string, migrate bool, keep time.Duration) (*outbox, error) {

@@ -92,7 +92,11 @@ func TestLocalStoresLeaveTheZombieItsEffect(t *testing.T) {
 			return
 		}
 		must(admin.Do(ctx, admin.B().ClientPause().Timeout(2*probeLease.Milliseconds()).Write().Build()).Error())
-		for end, clients := time.Now().Add(probeLease), ""; !strings.Contains(clients, "blocked_clients:1") && time.Now().Before(end); {
+		for end, clients := time.Now().Add(2*probeLease), ""; !strings.Contains(clients, "blocked_clients:1"); {
+			if time.Now().After(end) {
+				t.Error("no extension was seen to wait")
+				return
+			}
 			clients, err = admin.Do(ctx, admin.B().Info().Section("clients").Build()).ToString()
 			must(err)
 		}

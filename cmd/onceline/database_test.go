@@ -1,0 +1,44 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/dedup/audit"
+)
+
+func TestParseDatabase(t *testing.T) {
+	for address, want := range map[string]struct {
+		kind  audit.Dialect
+		where string
+	}{
+		"shop.db":                      {audit.SQLite, "shop.db"},
+		"./day=1/me@work.db":           {audit.SQLite, "./day=1/me@work.db"},
+		"sqlite://a=b%20c":             {audit.SQLite, "a=b c"},
+		"postgresql://u:p%40@a,b/d?x=": {audit.Postgres, "postgresql://u:p%40@a,b/d?x="},
+		"mariadb://h/d":                {audit.MySQL, "mariadb://h/d"},
+	} {
+		if kind, where, err := parseDatabase(address); kind != want.kind || where != want.where || err != nil {
+			t.Errorf("%s: %v at %q, %v", address, kind, where, err)
+		}
+	}
+}
+
+func TestDatabasesPasswordsAreNotShown(t *testing.T) {
+	t.Parallel()
+	for _, address := range []string{
+		"postgres://u:p@SECRET@127.0.0.1:1/d", "postgres://u:12/SECRET@h/d", "postgres://u:p@SECRET?a=b@h/d", "mysql://u:12/SECRET@h",
+		"host=h password=SECRET", "u:SECRET@tcp(h)/d", "postgres:/h/d?password=SECRET",
+	} {
+		for _, args := range [][]string{
+			{"audit", "--table", "t", "--key", "k", "--effects", address},
+			{"relay", "--to", "mem://", "--topic", "t", "--from", address},
+		} {
+			stdout, stderr, code := onceline(t.Context(), args...)
+			if code != report.ExitUsage || strings.Contains(stdout+stderr, "SECRET") || !strings.Contains(stderr, args[len(args)-2]+": n") {
+				t.Errorf("%q: exit %d: %s", args, code, stderr)
+			}
+		}
+	}
+}
