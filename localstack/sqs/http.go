@@ -67,6 +67,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer s.leave()
+	if ofConn, ok := r.Context().Value(cutKey{}).(chan struct{}); ok {
+		cut = ofConn
+	}
 	c := &call{ctx: r.Context(), cut: cut}
 	began := time.Now()
 

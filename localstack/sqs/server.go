@@ -120,7 +120,7 @@ func (s *Server) Serve(l net.Listener) error {
 		return l.Close()
 	}
 	defer s.leave()
-	h := &http.Server{Handler: s, ConnState: s.track, ReadHeaderTimeout: time.Minute, ErrorLog: log.New(io.Discard, "", 0)}
+	h := &http.Server{Handler: s, ConnContext: s.withCut, ConnState: s.track, ReadHeaderTimeout: time.Minute, ErrorLog: log.New(io.Discard, "", 0)}
 	s.life.Lock()
 	s.servers[h] = struct{}{}
 	closed := s.closed
@@ -136,6 +136,16 @@ func (s *Server) Serve(l net.Listener) error {
 		return nil
 	}
 	return fmt.Errorf("sqs: serve on %s: %w", l.Addr(), err)
+}
+
+type cutKey struct{}
+
+// withCut ties a connection's requests to the Restart that ends it: one may have been
+// read before that, and be served after.
+func (s *Server) withCut(ctx context.Context, _ net.Conn) context.Context {
+	s.life.Lock()
+	defer s.life.Unlock()
+	return context.WithValue(ctx, cutKey{}, s.cut)
 }
 
 // track keeps the connections that Restart ends.
