@@ -42,10 +42,6 @@ func probeNack(ctx context.Context, b *Bench) error {
 	behind := 0
 	for range rounds {
 		r, err := b.nackRound(ctx, e, taker.rcv)
-		if err == nil && r.place > 0 && r.after > r.bound { // a broker is late each time, a busy machine now and then
-			b.Note("delivered again only after %s: once more", r.after)
-			r, err = b.nackRound(ctx, e, taker.rcv)
-		}
 		if err != nil {
 			return err
 		}

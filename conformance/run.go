@@ -131,8 +131,41 @@ func (i *Instance) close(ctx context.Context) error {
 }
 
 // runProbe runs one probe on the shared instance or one of its own, and turns
-// what it found into findings for each of its claims.
+// what it found into findings for each of its claims. What was only late is measured
+// once more, and the evidence says so: a broker is late each time, a busy machine now and
+// then (decision 0041).
 func runProbe(ctx context.Context, t *Target, shared *Instance, p Probe, o Options) []report.Finding {
+	first := runOnce(ctx, t, shared, p, o)
+	if !onlyLate(first) || o.meeting != nil || o.mutant != nil {
+		return first
+	}
+	o.nonce++ // other entities
+	second := runOnce(ctx, t, shared, p, o)
+	for i, f := range first {
+		s := &second[i]
+		if f.Observed != "" && s.Observed == "" {
+			return first
+		}
+		s.Seconds += f.Seconds
+		s.Evidence.Notes = append(slices.Clone(s.Evidence.Notes), fmt.Sprintf("measured twice; the first answer was %s: %s", f.Observed, f.Reason))
+	}
+	return second
+}
+
+// onlyLate reports whether something came later than declared, and nothing else is amiss.
+func onlyLate(fs []report.Finding) (late bool) {
+	for _, f := range fs {
+		switch a := boundary.Answer(f.Observed); {
+		case f.Verdict == report.Weaker && (a == boundary.Late || a == boundary.AfterLease || a == boundary.AfterSession):
+			late = true
+		case f.Verdict == report.Weaker || f.Verdict == report.Stronger || f.Verdict == report.Failed:
+			return false
+		}
+	}
+	return late
+}
+
+func runOnce(ctx context.Context, t *Target, shared *Instance, p Probe, o Options) []report.Finding {
 	b := &Bench{Target: t, Instance: shared, history: newHistory(), mutant: o.mutant, meeting: o.meeting, commits: o.commits, findings: map[boundary.Claim]answer{}}
 	if b.commits == nil {
 		b.commits = new(sync.RWMutex)

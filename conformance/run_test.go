@@ -165,6 +165,39 @@ func TestProbeLeavesNothingBroken(t *testing.T) {
 	}
 }
 
+func TestWhatIsOnlyLateIsMeasuredTwice(t *testing.T) {
+	const when, effect = boundary.DeliverRedeliverCrash, boundary.EffectCrashAfterEffect
+	target := Target{Boundary: boundary.Boundary{Entries: map[boundary.Claim]boundary.Entry{
+		when: {Declared: boundary.AtOnce}, effect: {Declared: boundary.Twice}}}}
+	type answers = []boundary.Answer
+	for name, c := range map[string]struct {
+		when   answers // of each run that is expected
+		effect boundary.Answer
+		want   report.Verdict
+		noted  bool
+	}{
+		"in time":          {answers{boundary.AtOnce}, boundary.Twice, report.Equal, false},
+		"a busy moment":    {answers{boundary.AfterSession, boundary.AtOnce}, boundary.Twice, report.Equal, true},
+		"a late broker":    {answers{boundary.Late, boundary.Late}, boundary.Twice, report.Weaker, true},
+		"no second answer": {answers{boundary.Late, ""}, boundary.Twice, report.Weaker, false},
+		"never":            {answers{boundary.Never}, boundary.Twice, report.Weaker, false},
+		"late, and a loss": {answers{boundary.Late}, boundary.Lost, report.Weaker, false},
+	} {
+		topics := map[string]bool{}
+		p := Probe{"made-up", claims(when, effect), 0, func(_ context.Context, b *Bench) error {
+			topics[b.Entity.Topic] = true
+			b.Answer(when, c.when[len(topics)-1], "seen")
+			b.Answer(effect, c.effect, "seen")
+			return nil
+		}}
+		f := runProbe(t.Context(), &target, &Instance{}, p, Options{Timeout: time.Minute})[0]
+		noted := slices.Contains(f.Evidence.Notes, "measured twice; the first answer was "+string(c.when[0])+": seen")
+		if f.Verdict != c.want || len(topics) != len(c.when) || noted != c.noted {
+			t.Errorf("%s: %s after %d runs: %q", name, f.Verdict, len(topics), f.Evidence.Notes)
+		}
+	}
+}
+
 // unready is a broker that refuses every entity, and counts.
 type unready struct {
 	broker.Conn
