@@ -129,7 +129,7 @@ func (t *taking) collect(ctx context.Context) (ending, error) {
 			select {
 			case m = <-p.ch:
 			case <-r.timer.C:
-				if armed == 2 && t.came > seen {
+				if armed == 2 && (t.came > seen || t.wasOnItsWay(ctx)) {
 					armed = 1 // messages still come
 					continue
 				}
@@ -169,6 +169,17 @@ func (t *taking) collect(ctx context.Context) (ending, error) {
 		}
 	}
 	return ended, nil
+}
+
+// wasOnItsWay tells a slow line from a server that has stopped: the answer to a ping comes
+// behind all that was sent before. It waits no longer than the pull lasts.
+func (t *taking) wasOnItsWay(ctx context.Context) bool {
+	if left := time.Until(t.p.until); left > 0 && t.r.c.sendable() {
+		ctx, cancel := context.WithTimeout(ctx, min(left, time.Second))
+		defer cancel()
+		_ = t.r.c.nc.FlushWithContext(ctx) // without an answer, what has come counts
+	}
+	return len(t.p.ch) > 0
 }
 
 // leave goes away from a pull that is still open.

@@ -30,8 +30,8 @@ const (
 	maxExpiryAway = 500 * time.Millisecond
 
 	// restGap is how long the rest of a pull is waited for after a message, in
-	// addition to two round trips. It runs out only where the server stops
-	// within a pull, as at the limit of unsettled deliveries.
+	// addition to two round trips. It runs out on a slow line, and where the server
+	// stops within a pull, as at the limit of unsettled deliveries.
 	restGap = 100 * time.Millisecond
 
 	// healing is how long a consumer that exists may be without a server that
