@@ -72,7 +72,7 @@ func TestSenderByShortCalls(t *testing.T) {
 		rs, _ := p.Publish(ctx, m)
 		return rs[0]
 	}
-	m, calls := messages(1, 1)[0], 0
+	m, calls, metCut := messages(1, 1)[0], 0, false
 	for end := time.Now().Add(mustCome); ; calls++ {
 		got := short(m)
 		if got.Verdict.OK() {
@@ -82,7 +82,10 @@ func TestSenderByShortCalls(t *testing.T) {
 			t.Fatalf("%d calls published nothing: %v; slow declares: %d", calls, got.Err, slow.Hits())
 		}
 		if got.Verdict == broker.Refused && !errors.Is(got.Err, context.DeadlineExceeded) {
-			t.Fatalf("call %d: %v", calls, got.Err)
+			if metCut || !errors.Is(got.Err, broker.ErrUnavailable) {
+				t.Fatalf("call %d: %v", calls, got.Err)
+			}
+			metCut = true // one call may have taken the channel as it died
 		}
 	}
 	if calls < 3 || slow.Hits() == 0 {
