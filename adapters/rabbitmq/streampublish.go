@@ -271,6 +271,11 @@ func (p *streamPublisher) giveUp(c *streamCall, why error) {
 			}
 			s.key = p.remember(&c.msgs[s.at], s.id)
 			s.call = nil
+			if !s.out && s.id > p.logged {
+				// It was to go out again. Higher IDs now do without it, and then the
+				// broker's highest would pass it off as stored.
+				p.gone[s.key].lost, s.at = true, -1
+			}
 		}
 	}
 	p.trim()

@@ -338,6 +338,12 @@ func (p *streamPublisher) resolve(ctx context.Context, l *streamLink, fresh bool
 	if c.bad {
 		return errFrame
 	}
+	p.conclude(last, fresh)
+	return nil
+}
+
+// conclude is resolve with the broker's answer.
+func (p *streamPublisher) conclude(last uint64, fresh bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.logged = last
@@ -363,7 +369,6 @@ func (p *streamPublisher) resolve(ctx context.Context, l *streamLink, fresh bool
 		}
 	}
 	p.trim()
-	return nil
 }
 
 // orphanKey is a message's identity. An ID has no NUL.

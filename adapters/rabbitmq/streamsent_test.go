@@ -1,0 +1,82 @@
+package rabbitmq
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/onceline/onceline/broker"
+)
+
+// highWater is a broker that stores what is above its highest ID, and confirms all.
+type highWater struct {
+	highest uint64
+	copies  map[string]int
+}
+
+func (h *highWater) take(frame []byte) (confirm []byte) {
+	c := streamCursor{b: frame[publishHead-4:]}
+	n := c.u32()
+	confirm = put32([]byte{0}, n)
+	for range n {
+		id := c.u64()
+		var m broker.Message
+		readMessage(&m, c.take(int(c.u32())))
+		if id > h.highest {
+			h.highest = id
+			h.copies[m.ID]++
+		}
+		confirm = put64(confirm, id)
+	}
+	return confirm
+}
+
+// In whichever order callers come and give up, frames and confirms are lost and the broker
+// is asked: a good receipt is of a message that is stored, once.
+func TestStreamReceiptsHoldInAnyOrder(t *testing.T) {
+	t.Parallel()
+	const callers, seeds = 3, 1000
+	good := 0
+	for seed := range uint64(seeds) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		p := new(streamConn).newPublisher("s", 1<<20, false)
+		h := &highWater{copies: map[string]int{}}
+		var calls [callers]*streamCall
+		var done [callers]int
+		for range 60 {
+			switch i, step := random.IntN(callers), random.IntN(5); {
+			case step < 2 && calls[i] == nil:
+				calls[i] = p.newCall()
+				p.encode(calls[i], []broker.Message{{ID: fmt.Sprint(i, "-", done[i])}}, make([]broker.Receipt, 1))
+				p.queue = append(p.queue, calls[i])
+			case step == 0:
+				p.giveUp(calls[i], context.Canceled)
+			case step == 2:
+				p.conclude(h.highest, random.IntN(2) == 0)
+			case step > 2:
+				if frame := p.compose(); frame != nil && step == 3 {
+					if confirm := h.take(frame); random.IntN(2) == 0 {
+						_ = p.frame(nil, scPublishConfirm, confirm)
+					}
+				}
+			}
+			for i, c := range calls {
+				if c == nil || c.left > 0 {
+					continue
+				}
+				if id, verdict := c.msgs[0].ID, c.receipts[0].Verdict; verdict.OK() {
+					if h.copies[id] != 1 {
+						t.Fatalf("seed %d: %s is %s, and stored %d times", seed, id, verdict, h.copies[id])
+					}
+					good++
+					done[i]++
+				}
+				calls[i] = nil
+			}
+		}
+	}
+	if good < seeds {
+		t.Errorf("only %d good receipts", good)
+	}
+}
