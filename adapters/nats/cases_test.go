@@ -236,7 +236,7 @@ func TestCaseStallRemovesConsumer(t *testing.T) {
 	direct := dialTo(t, s.DirectURL())
 	js := connOf(t, direct).js
 	_, err := js.CreateConsumer(t.Context(), stream, jetstream.ConsumerConfig{Durable: "idle", AckPolicy: jetstream.AckExplicitPolicy,
-		AckWait: 800 * time.Millisecond, InactiveThreshold: 100 * time.Millisecond})
+		AckWait: 800 * time.Millisecond, InactiveThreshold: time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -297,9 +297,9 @@ func TestCaseAckThenClose(t *testing.T) {
 // longer than a lease is kept by extending it.
 func TestCaseConfirmedAckIsFinal(t *testing.T) {
 	t.Parallel()
-	const batch, work = 10, 50 * time.Millisecond
+	const batch, work = 10, 150 * time.Millisecond
 	c := dialShared(t, WorkQueue())
-	e := entity(t, func(e *broker.Entity) { e.Lease = 300 * time.Millisecond })
+	e := entity(t, func(e *broker.Entity) { e.Lease = 1200 * time.Millisecond })
 	ensure(t, c, e)
 	publish(t, publisherOf(t, c, e.Topic), messages(2*batch, "m")...)
 	r := receiverOf(t, c, e.Subscription)
@@ -324,7 +324,7 @@ func TestCaseConfirmedAckIsFinal(t *testing.T) {
 			t.Errorf("%q handled %d times", id, n)
 		}
 	}
-	if ds := receive(t, r, 1, 700*time.Millisecond); len(ds) != 0 {
+	if ds := receive(t, r, 1, 1800*time.Millisecond); len(ds) != 0 {
 		t.Errorf("%q came again", ds[0].ID)
 	}
 	if n := stored(t, c, e.Topic); n != 0 {

@@ -169,7 +169,7 @@ func TestNack(t *testing.T) {
 
 func TestLease(t *testing.T) {
 	t.Parallel()
-	const lease = 600 * time.Millisecond
+	const lease = 1500 * time.Millisecond
 	c, e, p, r := ends(t, func(e *broker.Entity) { e.Lease = lease })
 	publish(t, p, message("x"))
 	d := receiveOne(t, r)

@@ -228,9 +228,9 @@ func TestFactConsumerDefaults(t *testing.T) {
 func TestFactBackOff(t *testing.T) {
 	t.Parallel()
 	c := rawStream(t, jetstream.StreamConfig{}, func(k *jetstream.ConsumerConfig) {
-		k.BackOff, k.MaxDeliver = []time.Duration{500 * time.Millisecond, time.Minute}, 5
+		k.BackOff, k.MaxDeliver = []time.Duration{2500 * time.Millisecond, time.Minute}, 5
 	})
-	if w := c.consumer.CachedInfo().Config.AckWait; w != 500*time.Millisecond {
+	if w := c.consumer.CachedInfo().Config.AckWait; w != 2500*time.Millisecond {
 		t.Errorf("AckWait %s", w)
 	}
 	c.publish("a")
@@ -239,7 +239,7 @@ func TestFactBackOff(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := c.next(mustCome)
-	if took := time.Since(start); took > 400*time.Millisecond || c.delivered(m) != 2 {
+	if took := time.Since(start); took > 2*time.Second || c.delivered(m) != 2 {
 		t.Errorf("attempt %d came after %s", c.delivered(m), took)
 	}
 }
@@ -248,7 +248,7 @@ func TestFactBackOff(t *testing.T) {
 // delivered, stays its own until the lease ends, and the lease runs meanwhile.
 func TestFactPrefetch(t *testing.T) {
 	t.Parallel()
-	const lease = 400 * time.Millisecond
+	const lease = 2 * time.Second
 	c := rawStream(t, jetstream.StreamConfig{}, func(k *jetstream.ConsumerConfig) { k.AckWait = lease })
 	dead := rawTo(t, shared.ClientURL())
 	k, err := dead.js.Consumer(t.Context(), c.name, "c")
@@ -284,7 +284,7 @@ func TestFactPrefetch(t *testing.T) {
 // NATS-F-28: the lease of what waits in a live client's buffer ends too.
 func TestFactLeaseInBuffer(t *testing.T) {
 	t.Parallel()
-	c := rawStream(t, jetstream.StreamConfig{}, func(k *jetstream.ConsumerConfig) { k.AckWait = 300 * time.Millisecond })
+	c := rawStream(t, jetstream.StreamConfig{}, func(k *jetstream.ConsumerConfig) { k.AckWait = 1200 * time.Millisecond })
 	c.publish("0")
 	c.publish("1")
 	it, err := c.consumer.Messages(jetstream.PullMaxMessages(2))

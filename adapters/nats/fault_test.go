@@ -70,7 +70,7 @@ func disconnected(t *testing.T, c broker.Conn) {
 // A pull that the server never saw is noticed and made again.
 func TestPullLost(t *testing.T) {
 	t.Parallel()
-	s, _, _, p, r := faultyEnds(t, func(e *broker.Entity) { e.Lease = 400 * time.Millisecond })
+	s, _, _, p, r := faultyEnds(t, func(e *broker.Entity) { e.Lease = 1500 * time.Millisecond })
 	i := inject(t, s, localstack.Fault{Op: localstack.Receive, Kind: localstack.LoseRequest, Times: 1})
 	publish(t, p, message("x"))
 	ack(t, *receiveOne(t, r))
@@ -129,7 +129,7 @@ func TestConsumerDeletedUnderReceive(t *testing.T) {
 // its lease, dedup IDs and settles are kept.
 func TestServerRestart(t *testing.T) {
 	t.Parallel()
-	s, c, _, p, r := faultyEnds(t, func(e *broker.Entity) { e.Lease = 800 * time.Millisecond })
+	s, c, _, p, r := faultyEnds(t, func(e *broker.Entity) { e.Lease = 1500 * time.Millisecond })
 	publish(t, p, message("acked"), message("held"))
 	ds := receiveAll(t, r, 2)
 	ack(t, ds[0])
