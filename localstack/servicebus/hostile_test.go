@@ -250,6 +250,31 @@ func TestHugeRange(t *testing.T) {
 	}
 }
 
+// TestSettleCrossesDetach: a link that was detached gets no answer, for which the
+// vendor's client would end the whole session.
+func TestSettleCrossesDetach(t *testing.T) {
+	s, connection := start(t)
+	create(t, s, "q", servicebus.QueueProperties{})
+	send(t, must(dial(t, connection).NewSender("q", nil))(t), message("a", "x"))
+	c := converse(t, s)
+	take := func(handle uint32) {
+		c.attach(handle, wire.RoleReceiver, "q")
+		c.frame(1, wire.Flow{IncomingWindow: 100, HasHandle: true, Handle: handle, LinkCredit: 1}.Append(nil))
+		c.expect(wire.CodeTransfer)
+	}
+	take(0)
+	if err := s.UpdateQueue("q", servicebus.QueueProperties{}); err != nil {
+		t.Fatal(err)
+	}
+	c.expect(wire.CodeDetach)
+	take(1)
+	c.frame(1, wire.Disposition{Role: wire.RoleReceiver, First: 0, Last: 1, State: wire.Accepted}.Append(nil))
+	fields, _ := c.expect(wire.CodeDisposition)
+	if d := must(wire.ReadDisposition(&fields))(t); d.First != 1 {
+		t.Errorf("delivery %d is answered", d.First)
+	}
+}
+
 // TestBreaches: what breaks the protocol ends link or connection with its reason,
 // and harms no other connection.
 func TestBreaches(t *testing.T) {

@@ -132,7 +132,7 @@ func (ch *channel) settleEach(first uint32, n int, answer bool, do func(delivery
 		}
 		e := do(d)
 		all = all && e.Condition == ""
-		if answer {
+		if answer && !d.l.gone {
 			ch.dispose(amqp.RoleSender, first+i, outcome(e))
 		}
 		if last != nil && last != d.l.q {

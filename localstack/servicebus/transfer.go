@@ -57,7 +57,9 @@ func (ch *channel) transfer(fields *amqp.Fields, payload []byte) error {
 	}
 	if inj := s.strike(fault.Publish, "transfer", l.target.name()); inj != nil {
 		s.carryOut(inj, ch.c, apply, func(code int) {
-			ch.dispose(amqp.RoleReceiver, t.DeliveryID, amqp.Rejected(errorFor(code)))
+			if !l.gone {
+				ch.dispose(amqp.RoleReceiver, t.DeliveryID, amqp.Rejected(errorFor(code)))
+			}
 		})
 		return nil
 	}
