@@ -5,11 +5,13 @@ import (
 	"errors"
 	"net/url"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	sdk "cloud.google.com/go/pubsub/v2"
 	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
+	gax "github.com/googleapis/gax-go/v2"
 	"google.golang.org/api/option"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -221,5 +223,40 @@ func TestEnsureOrderedByURL(t *testing.T) {
 	ensure(t, plain, old)
 	if err := c.Ensure(t.Context(), old); !errors.Is(err, broker.ErrConflict) {
 		t.Errorf("a subscription without order: %v", err)
+	}
+}
+
+// What a caller's client gives each call, as credentials or a compressor, stays.
+func TestNewKeepsCallOptions(t *testing.T) {
+	s := start(t)
+	client, err := sdk.NewClient(t.Context(), "p", option.WithEndpoint(s.addr), option.WithoutAuthentication(),
+		option.WithGRPCDialOption(grpc.WithTransportCredentials(insecure.NewCredentials())))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	calls := map[string]*[]gax.CallOption{
+		"Publish":     &client.TopicAdminClient.CallOptions.Publish,
+		"Pull":        &client.SubscriptionAdminClient.CallOptions.Pull,
+		"Acknowledge": &client.SubscriptionAdminClient.CallOptions.Acknowledge,
+	}
+	var kept sync.Map
+	for name, opts := range calls {
+		*opts = append(*opts, gax.WithGRPCOptions(grpc.OnFinish(func(error) { kept.Store(name, true) })))
+	}
+	c, err := New(client, Clock(s.Clock()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close(context.Background())
+	e := entity()
+	ensure(t, c, e)
+	publish(t, publisherOf(t, c, e.Topic), message("a"))
+	r := receiverOf(t, c, e.Subscription)
+	ack(t, r, *receiveOne(t, r))
+	for name := range calls {
+		if _, is := kept.Load(name); !is {
+			t.Errorf("%s went without the client's option", name)
+		}
 	}
 }

@@ -13,6 +13,14 @@ import (
 // lost.
 var once = gax.WithRetry(func() gax.Retryer { return nil })
 
+// besides is an option of gRPC that leaves those of the caller's client in place.
+type besides struct{ option grpc.CallOption }
+
+// Resolve is gax.CallOption's.
+func (b besides) Resolve(s *gax.CallSettings) {
+	s.GRPC = append([]grpc.CallOption{b.option}, s.GRPC...)
+}
+
 // through are the options of a call that wants to know whether its request left:
 // gRPC fills in the peer only for a call that a connection took. It is used again
 // by later calls, for gRPC writes to it before a call returns, and not after.
@@ -23,7 +31,7 @@ type through struct {
 
 var throughs = sync.Pool{New: func() any {
 	t := new(through)
-	t.opts = [3]gax.CallOption{once, gax.WithGRPCOptions(grpc.Peer(&t.to)), byPublishCodec}
+	t.opts = [3]gax.CallOption{once, besides{grpc.Peer(&t.to)}, byPublishCodec}
 	return t
 }}
 

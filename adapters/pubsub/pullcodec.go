@@ -19,14 +19,6 @@ import (
 // byPullCodec is the option of a Pull.
 var byPullCodec gax.CallOption = besides{grpc.ForceCodecV2(pullCodec{encoding.GetCodecV2(proto.Name)})}
 
-// besides is an option of gRPC that leaves those of the caller's client in place.
-type besides struct{ option grpc.CallOption }
-
-// Resolve is gax.CallOption's.
-func (b besides) Resolve(s *gax.CallSettings) {
-	s.GRPC = append([]grpc.CallOption{b.option}, s.GRPC...)
-}
-
 // pullCodec reads the usual answer to a Pull without the reflection by which protobuf
 // fills each message's attributes. All else is left to gRPC's own codec: a field that
 // is unknown here, and whatever is malformed (decision 0038).
