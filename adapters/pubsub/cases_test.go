@@ -51,7 +51,7 @@ func TestCaseFailedFlushLosesNoAck(t *testing.T) {
 
 // googleapis/google-cloud-go#1453: a small message beside one of the largest size.
 func TestCaseSmallBesideLarge(t *testing.T) {
-	g := ends(t, false)
+	g := patient(t, false)
 	limit := g.pub.Limits().Body
 	large := broker.Message{ID: "large", Body: make([]byte, limit)}
 	over := broker.Message{ID: "over", Body: make([]byte, limit+1)}
