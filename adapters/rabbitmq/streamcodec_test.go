@@ -137,7 +137,7 @@ func FuzzStreamFrames(f *testing.F) {
 		r := &streamReceiver{updates: make(chan consumerUpdate, 16), wake: make(chan struct{}, 1), part: &streamPart{link: l}, perChunk: 1}
 		_ = r.frame(l, key, bytes.Clone(body))
 		p := &streamPublisher{stream: "s", change: make(chan struct{}, 1), gone: map[string]*orphan{}}
-		p.sent = []sentMessage{{id: 1, key: "x"}, {id: 2, key: "y"}}
+		p.sent = []sentMessage{{id: 1, orphan: new(orphan)}, {id: 2, orphan: new(orphan)}}
 		_ = p.frame(l, key, body)
 		_, _, _ = leader(streamCursor{b: body}, l)
 	})

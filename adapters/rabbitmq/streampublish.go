@@ -48,7 +48,7 @@ type streamPublisher struct {
 	logged uint64 // what is out up to this ID is in the broker's log
 	sent   []sentMessage
 	gone   map[string]*orphan // whose callers gave up
-	old    []string           // keys of gone, oldest first
+	old    []*orphan          // oldest first; also those that a retry took out of gone
 	spare  []*streamCall      // to be used again
 }
 
@@ -265,16 +265,16 @@ func (p *streamPublisher) giveUp(c *streamCall, why error) {
 	}
 	for i := range p.sent {
 		if s := &p.sent[i]; s.call == c {
-			if c.items[s.at].rejected {
+			if c.items[s.at].rejected && s.id > p.logged {
+				c.items[s.at].id = 0 // as if it had never left
 				s.call, s.at = nil, -1
 				continue
 			}
-			s.key = p.remember(&c.msgs[s.at], s.id)
-			s.call = nil
+			s.call, s.orphan = nil, p.remember(&c.msgs[s.at], s.id)
 			if !s.out && s.id > p.logged {
 				// It was to go out again. Higher IDs now do without it, and then the
 				// broker's highest would pass it off as stored.
-				p.gone[s.key].lost, s.at = true, -1
+				s.orphan.lost, s.at = true, -1
 			}
 		}
 	}
@@ -287,7 +287,7 @@ func (p *streamPublisher) giveUp(c *streamCall, why error) {
 		it := &c.items[i]
 		switch {
 		case it.answered:
-		case it.id == 0 || it.rejected:
+		case it.id == 0:
 			c.receipts[i] = broker.Receipt{Verdict: broker.Refused, Err: fmt.Errorf("publish %q to %s: not sent: %w", c.msgs[i].ID, p.stream, why)}
 		default:
 			c.receipts[i] = broker.Receipt{Err: broker.Errorf(broker.ErrUnknownOutcome, why, "publish %q to %s", c.msgs[i].ID, p.stream)}

@@ -12,17 +12,18 @@ import (
 
 // sentMessage is one that has an ID and no confirm, by ascending ID.
 type sentMessage struct {
-	id   uint64
-	call *streamCall // nil: its caller gave up
-	at   int
-	out  bool   // on the present link
-	key  string // of its orphan
+	id     uint64
+	call   *streamCall // nil: its caller gave up
+	at     int
+	out    bool    // on the present link
+	orphan *orphan // in place of call
 }
 
 // orphan is a message whose caller gave up before the broker's answer. A retry
 // of it goes out under its ID, which makes the broker drop or store it, as is
 // right; unless it is lost, and a higher ID may have gone out.
 type orphan struct {
+	key       string
 	id        uint64
 	confirmed bool
 	lost      bool // surely not in the log: a retry is a new message
@@ -265,19 +266,22 @@ func (p *streamPublisher) confirmed(id uint64, r broker.Receipt) {
 		return
 	}
 	s := &p.sent[i]
+	// A refusal is of one frame: an earlier one may have put the message into the log.
+	refused, logged := r.Verdict == broker.Refused, id <= p.logged
 	switch {
 	case s.call != nil:
-		m := &s.call.msgs[s.at]
-		if r.Verdict == broker.Refused {
+		switch m := &s.call.msgs[s.at]; {
+		case refused && logged:
+			p.remember(m, id)
+			r = broker.Receipt{Err: broker.Errorf(broker.ErrUnknownOutcome, r.Err, "publish %q to %s", m.ID, p.stream)}
+		case refused:
 			r.Err = broker.Errorf(streamKind(r.Err, broker.ErrRefused), r.Err, "publish %q to %s", m.ID, p.stream)
-		} else if s.call.items[s.at].again {
+		case s.call.items[s.at].again:
 			r.Verdict = broker.Duplicate
 		}
 		p.answer(s.call, s.at, r)
-	default:
-		if o := p.gone[s.key]; o != nil && o.id == id {
-			o.confirmed, o.lost = r.Verdict != broker.Refused, r.Verdict == broker.Refused
-		}
+	case s.orphan != nil:
+		s.orphan.confirmed, s.orphan.lost = !refused, refused && !logged
 	}
 	s.call, s.at = nil, -1
 }
@@ -347,10 +351,9 @@ func (p *streamPublisher) conclude(last uint64, fresh bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.logged = last
-	for k, o := range p.gone {
+	for _, o := range p.gone {
 		if o.id > last && !o.confirmed {
 			o.lost = true
-			p.gone[k] = o
 		}
 	}
 	for i := range p.sent {
@@ -380,19 +383,17 @@ func orphanKey(m *broker.Message) string {
 }
 
 // remember notes a message whose caller gives up. p.mu is held.
-func (p *streamPublisher) remember(m *broker.Message, id uint64) (key string) {
-	k := strings.Clone(orphanKey(m))
-	if p.gone[k] == nil {
-		p.old = append(p.old, k)
-	}
-	p.gone[k] = &orphan{id: id}
-	for len(p.gone) > maxOrphans {
-		delete(p.gone, p.old[0])
-		p.old = p.old[1:]
+func (p *streamPublisher) remember(m *broker.Message, id uint64) *orphan {
+	o := &orphan{key: strings.Clone(orphanKey(m)), id: id}
+	p.gone[o.key], p.old = o, append(p.old, o)
+	retried := func(o *orphan) bool { return p.gone[o.key] != o }
+	for ; len(p.gone) > maxOrphans; p.old = p.old[1:] {
+		if !retried(p.old[0]) {
+			delete(p.gone, p.old[0].key)
+		}
 	}
 	if len(p.old) > 2*maxOrphans {
-		// Retries have taken most of them out of gone.
-		p.old = slices.DeleteFunc(p.old, func(k string) bool { return p.gone[k] == nil })
+		p.old = slices.DeleteFunc(p.old, retried)
 	}
-	return k
+	return o
 }

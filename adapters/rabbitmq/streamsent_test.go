@@ -32,8 +32,21 @@ func (h *highWater) take(frame []byte) (confirm []byte) {
 	return confirm
 }
 
-// In whichever order callers come and give up, frames and confirms are lost and the broker
-// is asked: a good receipt is of a message that is stored, once.
+// refusal is the PublishError for all of a frame.
+func refusal(frame []byte, code streamCode) []byte {
+	c := streamCursor{b: frame[publishHead-4:]}
+	n := c.u32()
+	b := put32([]byte{0}, n)
+	for range n {
+		b = put16(put64(b, c.u64()), uint16(code))
+		c.take(int(c.u32()))
+	}
+	return b
+}
+
+// In whichever order callers come and give up, frames are lost or refused, confirms are lost
+// and the broker is asked: a good receipt is of a message that is stored, once, and a call
+// that is refused has stored nothing.
 func TestStreamReceiptsHoldInAnyOrder(t *testing.T) {
 	t.Parallel()
 	const callers, seeds = 3, 1000
@@ -43,17 +56,21 @@ func TestStreamReceiptsHoldInAnyOrder(t *testing.T) {
 		p := new(streamConn).newPublisher("s", 1<<20, false)
 		h := &highWater{copies: map[string]int{}}
 		var calls [callers]*streamCall
-		var done [callers]int
+		var done, before [callers]int // messages with a good receipt; copies of the next, before its call
 		for range 60 {
-			switch i, step := random.IntN(callers), random.IntN(5); {
+			switch i, step := random.IntN(callers), random.IntN(6); {
 			case step < 2 && calls[i] == nil:
 				calls[i] = p.newCall()
 				p.encode(calls[i], []broker.Message{{ID: fmt.Sprint(i, "-", done[i])}}, make([]broker.Receipt, 1))
-				p.queue = append(p.queue, calls[i])
+				p.queue, before[i] = append(p.queue, calls[i]), h.copies[calls[i].msgs[0].ID]
 			case step == 0:
 				p.giveUp(calls[i], context.Canceled)
 			case step == 2:
 				p.conclude(h.highest, random.IntN(2) == 0)
+			case step == 5:
+				if frame := p.compose(); frame != nil {
+					_ = p.frame(nil, scPublishError, refusal(frame, []streamCode{codeNoPublisher, codeAccessRefused}[random.IntN(2)]))
+				}
 			case step > 2:
 				if frame := p.compose(); frame != nil && step == 3 {
 					if confirm := h.take(frame); random.IntN(2) == 0 {
@@ -71,6 +88,8 @@ func TestStreamReceiptsHoldInAnyOrder(t *testing.T) {
 					}
 					good++
 					done[i]++
+				} else if verdict == broker.Refused && h.copies[id] != before[i] {
+					t.Fatalf("seed %d: %s is refused, and stored", seed, id)
 				}
 				calls[i] = nil
 			}
@@ -78,5 +97,20 @@ func TestStreamReceiptsHoldInAnyOrder(t *testing.T) {
 	}
 	if good < seeds {
 		t.Errorf("only %d good receipts", good)
+	}
+}
+
+func TestStreamForgetsTheOldestOrphan(t *testing.T) {
+	t.Parallel()
+	p := new(streamConn).newPublisher("s", 1<<20, false)
+	retried := &broker.Message{ID: "retried"}
+	p.remember(retried, 1)
+	delete(p.gone, retried.ID) // as its retry does
+	for i := range maxOrphans {
+		p.remember(&broker.Message{ID: fmt.Sprint(i)}, uint64(2+i))
+	}
+	p.remember(retried, 1)
+	if newest, oldest := p.gone[retried.ID], p.gone["0"]; newest == nil || oldest != nil || len(p.gone) != maxOrphans {
+		t.Errorf("of %d orphans the newest is %v, the oldest %v", len(p.gone), newest, oldest)
 	}
 }
