@@ -180,7 +180,7 @@ func Open(ctx context.Context, rawURL string) (Conn, error) {
 	u, err := parseURL(rawURL)
 	if err != nil || Spilled(u) {
 		// The cause would print the URL and what is secret in it.
-		return nil, fmt.Errorf("open: %w: not a URL (/ ? # and %% in a password or key must be percent-encoded, and @ in a path or parameter)", ErrInvalid)
+		return nil, fmt.Errorf("open: %w: not a URL (/ ? # and %% in a password or key must be percent-encoded, and @ in a path or parameter; hosts have commas between them, IPv6 brackets)", ErrInvalid)
 	}
 	openers.RLock()
 	open := openers.m[u.Scheme]

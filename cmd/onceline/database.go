@@ -12,10 +12,12 @@ import (
 var (
 	// driversOwn is "host=h user=u" and its kin, "user:password@tcp(h)/d", or a URL that
 	// lacks its scheme or a slash. Taken for a path, it would name a new SQLite file.
-	driversOwn = regexp.MustCompile(`^\s*[\w ]+=|:.*@|@(tcp|unix)\(|^(postgres|postgresql|mysql|mariadb):`)
+	driversOwn = regexp.MustCompile(`(?i)^\s*[\w ]+=|(password|pwd)\s*=|:.*@|@(tcp|unix)\(|^(postgres|postgresql|mysql|mariadb|sqlite|file|jdbc):`)
 	// spilled has an @ that isn't the one before the host: drivers then take part of the
 	// password for a host or a database, look it up and show it.
 	spilled = regexp.MustCompile(`(?s)[/?#@].*@`)
+	// misplaced has a parameter before the ?, or more than a port behind a host.
+	misplaced = regexp.MustCompile(`^[^?]*[;&=]|^([^/?]*,)?[^/?,[]*:\d*[^\d/?,]`)
 )
 
 // parseDatabase says which kind of database an address names, and where that is: at the
@@ -39,6 +41,9 @@ func parseDatabase(address string) (kind audit.Dialect, where string, err error)
 	}
 	if spilled.MatchString(rest) {
 		return kind, "", errors.New("not the address of a database: / ? # and @ in a user or password must be percent-encoded, and @ behind the host")
+	}
+	if misplaced.MatchString(rest[strings.IndexByte(rest, '@')+1:]) {
+		return kind, "", errors.New("not the address of a database: want " + scheme + "://[USER:PASSWORD@]HOST[:PORT]/NAME[?PARAMETERS]")
 	}
 	return kind, address, nil
 }

@@ -13,11 +13,12 @@ func TestParseDatabase(t *testing.T) {
 		kind  audit.Dialect
 		where string
 	}{
-		"shop.db":                      {audit.SQLite, "shop.db"},
-		"./day=1/me@work.db":           {audit.SQLite, "./day=1/me@work.db"},
-		"sqlite://a=b%20c":             {audit.SQLite, "a=b c"},
-		"postgresql://u:p%40@a,b/d?x=": {audit.Postgres, "postgresql://u:p%40@a,b/d?x="},
-		"mariadb://h/d":                {audit.MySQL, "mariadb://h/d"},
+		"shop.db":                       {audit.SQLite, "shop.db"},
+		"./day=1/me@work.db":            {audit.SQLite, "./day=1/me@work.db"},
+		"sqlite://a=b%20c":              {audit.SQLite, "a=b c"},
+		"postgresql://u:p%40@a,b/d?x=":  {audit.Postgres, "postgresql://u:p%40@a,b/d?x="},
+		"postgres://u:a=@[::1]:5,b:6/d": {audit.Postgres, "postgres://u:a=@[::1]:5,b:6/d"},
+		"mariadb://h/d":                 {audit.MySQL, "mariadb://h/d"},
 	} {
 		if kind, where, err := parseDatabase(address); kind != want.kind || where != want.where || err != nil {
 			t.Errorf("%s: %v at %q, %v", address, kind, where, err)
@@ -30,6 +31,8 @@ func TestDatabasesPasswordsAreNotShown(t *testing.T) {
 	for _, address := range []string{
 		"postgres://u:p@SECRET@127.0.0.1:1/d", "postgres://u:12/SECRET@h/d", "postgres://u:p@SECRET?a=b@h/d", "mysql://u:12/SECRET@h",
 		"host=h password=SECRET", "u:SECRET@tcp(h)/d", "postgres:/h/d?password=SECRET",
+		"postgres://u@127.0.0.1:1/d&password=SECRET", "postgres://h;password=SECRET/d", "mysql://u:SECRET:3306/d",
+		`"host=h password=SECRET"`, "jdbc:postgresql:d?password=SECRET", "h:5432/d?user=u&password=SECRET", "sqlite:shop.db",
 	} {
 		for _, args := range [][]string{
 			{"audit", "--table", "t", "--key", "k", "--effects", address},

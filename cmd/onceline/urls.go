@@ -26,7 +26,7 @@ list of processes. No error shows one.
         /$deadletterqueue behind it
 
   rabbitmq://[USER:PASSWORD@]HOST[:PORT][,HOST…]/[VHOST]   also rabbitmq+tls://
-        queue=quorum|classic|stream, stream-port=N
+        queue=quorum|classic|stream, stream-port=N (5552; for 'onceline up' the URL's port)
         topic: EXCHANGE, EXCHANGE/KEY or /QUEUE, or a stream; subscription: the queue's
         name, or STREAM/NAME
 
