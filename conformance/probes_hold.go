@@ -23,33 +23,20 @@ func probeClose(ctx context.Context, b *Bench) error {
 	if err != nil {
 		return err
 	}
-	for round := 1; ; round++ {
-		after, missing, err := b.closeRound(ctx, e, lease)
-		if err != nil {
-			return err
-		}
-		if missing > 0 {
-			b.Answer(boundary.DeliverClose, boundary.Never, "%d of 2 messages were not delivered again in %s", missing, after)
-			return nil
-		}
-		answer := b.when(after, lease)
-		// In real time a machine that does much else is slow. What waits for a bound
-		// is never sooner.
-		if b.Instance.Advance == nil && round < 3 && answer != boundary.AtOnce && b.Target.Boundary.Entries[boundary.DeliverClose].Declared == boundary.AtOnce {
-			b.Note("round %d: after %s", round, after)
-			if e.rcv, err = b.Receiver(ctx, e.conn); err != nil {
-				return err
-			}
-			continue
-		}
-		b.Answer(boundary.DeliverClose, answer, "both came to another receiver %s after the close; %s", after, b.bounds(lease))
-		return nil
+	switch after, missing, err := b.closeAndWait(ctx, e, lease); {
+	case err != nil:
+		return err
+	case missing > 0:
+		b.Answer(boundary.DeliverClose, boundary.Never, "%d of 2 messages were not delivered again in %s", missing, after)
+	default:
+		b.Answer(boundary.DeliverClose, b.when(after, lease), "both came to another receiver %s after the close; %s", after, b.bounds(lease))
 	}
+	return nil
 }
 
-// closeRound closes e.rcv with two messages in hand and a later one acked, and returns after how long both
-// had come to another receiver, or how many had not.
-func (b *Bench) closeRound(ctx context.Context, e ends, lease time.Duration) (after time.Duration, left int, err error) {
+// closeAndWait closes e.rcv with two messages in hand and a later one acked, and returns after
+// how long both had come to another receiver, or how many had not.
+func (b *Bench) closeAndWait(ctx context.Context, e ends, lease time.Duration) (after time.Duration, left int, err error) {
 	c, err := b.Conn(ctx)
 	if err != nil {
 		return 0, 0, err

@@ -150,7 +150,7 @@ func probeLease(ctx context.Context, b *Bench) error {
 		if err := b.witness(ctx, e.pub, other); err != nil {
 			return err
 		}
-		b.Answer(boundary.DeliverLeaseAccuracy, boundary.Understated, "the delivery said %s, and nobody else had it in %s", says, after)
+		b.Answer(boundary.DeliverLeaseAccuracy, boundary.Never, "the delivery said %s, and nobody else had it in %s", says, after)
 		b.NotVerifiable(boundary.DeliverLeaseClock, "the message never came again, so what its lease was isn't seen")
 		return nil
 	}
@@ -235,6 +235,8 @@ func probeExtend(ctx context.Context, b *Bench) error {
 		b.Answer(boundary.DeliverLeaseExtend, boundary.Overstated, "the Extend is %s until %s after the hand-over, and another receiver had the message after %s", o.State, says, after)
 	case o.Lease.Sub(d.Lease) < lease/4:
 		b.Answer(boundary.DeliverLeaseExtend, boundary.Ignored, "the Extend is %s, and moves the deadline by %s, half way through a lease of %s", o.State, o.Lease.Sub(d.Lease).Round(tick), lease)
+	case !w.came():
+		b.Answer(boundary.DeliverLeaseExtend, boundary.Never, "the Extend is %s until %s after the hand-over, and nobody else had the message in %s", o.State, says, after)
 	case w.late:
 		b.Answer(boundary.DeliverLeaseExtend, boundary.Late, "the Extend is %s until %s after the hand-over, and nobody else had the message before %s", o.State, says, after)
 	default:

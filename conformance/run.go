@@ -156,7 +156,7 @@ func runProbe(ctx context.Context, t *Target, shared *Instance, p Probe, o Optio
 func onlyLate(fs []report.Finding) (late bool) {
 	for _, f := range fs {
 		switch a := boundary.Answer(f.Observed); {
-		case f.Verdict == report.Weaker && (a == boundary.Late || a == boundary.AfterLease || a == boundary.AfterSession):
+		case f.Verdict == report.Weaker && (a == boundary.Late || a == boundary.Understated || a == boundary.AfterLease || a == boundary.AfterSession):
 			late = true
 		case f.Verdict == report.Weaker || f.Verdict == report.Stronger || f.Verdict == report.Failed:
 			return false

@@ -81,7 +81,7 @@ var brokenPromises = []brokenPromise{
 	{"a shorter lease by default", memory.WithLease(10 * time.Second), boundary.DeliverLeaseDefault, boundary.TenSeconds},
 	{"an odd lease by default", memory.WithLease(20 * time.Second), boundary.DeliverLeaseDefault, boundary.Other},
 	{"late leases", memory.WithLateLeaseExpiry(), boundary.DeliverLeaseAccuracy, boundary.Understated},
-	{"no lease ends", memory.WithoutLeaseExpiry(), boundary.DeliverLeaseAccuracy, boundary.Understated},
+	{"no lease ends", memory.WithoutLeaseExpiry(), boundary.DeliverLeaseAccuracy, boundary.Never},
 	{"an Extend of nothing", memory.WithoutExtend(), boundary.DeliverLeaseExtend, boundary.Ignored},
 	{"an Extend of nothing", memory.WithoutExtend(), boundary.DeliverLeaseMax, boundary.FirstLease},
 	{"late leases", memory.WithLateLeaseExpiry(), boundary.DeliverLeaseExtend, boundary.Late},
