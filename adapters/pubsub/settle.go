@@ -111,10 +111,16 @@ func (r *receiver) plan(ctx context.Context, ops []driver.Op) []exchange {
 		plan[at].ops = append(plan[at].ops, op)
 	}
 	if len(dead) > 0 {
-		if dead = r.copyOps(ctx, dead); len(dead) > 0 {
-			plan = append(plan, exchange{seconds: acking, ops: dead})
-		}
+		dead = r.copyOps(ctx, dead)
 	}
+	if len(dead) == 0 {
+		return plan
+	}
+	// With the other acks, among which those of a key must be in order (PS-F-38).
+	if at = slices.IndexFunc(plan, func(x exchange) bool { return x.seconds == acking }); at < 0 {
+		return append(plan, exchange{seconds: acking, ops: dead})
+	}
+	plan[at].ops = append(plan[at].ops, dead...)
 	return plan
 }
 
