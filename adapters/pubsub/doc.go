@@ -93,11 +93,12 @@
 // for up to 1000. With exactly-once delivery an outcome is Confirmed, or LeaseLost
 // where the service says that the ack ID is not the newest. Without, it is Sent:
 // the service answers the same to an ack without effect (PS-F-16). What may heal
-// is asked again until the caller's context or the lease ends; an ack ID that is
-// invalid only when asked again is Unknown (PS-F-18). With order and exactly-once
-// delivery the service takes the acks of a key in order: they are sorted here
-// within a call, and one that is ahead of an earlier message is ErrConflict and
-// stays held. Handles outlive a lost connection.
+// is asked again until the caller's context or the lease ends; a settle that is
+// refused only when asked again, after a lost answer or a transient failure of its
+// ack ID, is Unknown (PS-F-18). With order and exactly-once delivery the service
+// takes the acks of a key in order: they are sorted here within a call, those of
+// dead letters among them, and one that is ahead of an earlier message is
+// ErrConflict and stays held. Handles outlive a lost connection.
 //
 // Extend takes 1 to 600 s, in whole seconds; longer is cut, as Outcome.Lease
 // says. A Nack's delay is such an extension by which the handle ends, rounded up;

@@ -202,9 +202,10 @@ func (r *receiver) ask(ctx context.Context, x exchange) {
 		switch {
 		case why != nil:
 			todo = r.judge(todo, x.seconds, asked, why, maybe)
+			maybe = true // of what is left the service didn't say that it had no effect
 		case refused(err) && !errors.Is(kindOf(err), broker.ErrBusy):
 			for _, op := range todo {
-				r.refusal(op, err)
+				r.refusal(op, err, maybe)
 			}
 			return
 		default:
@@ -219,7 +220,7 @@ func (r *receiver) ask(ctx context.Context, x exchange) {
 			continue
 		}
 		for _, op := range todo {
-			r.unanswered(ctx, op, maybe || why != nil, last)
+			r.unanswered(ctx, op, maybe, last)
 		}
 		return
 	}
@@ -283,11 +284,16 @@ func (r *receiver) judge(ops []*driver.Op, seconds int32, asked time.Time, why m
 }
 
 // refusal is the outcome of an op whose request was refused as a whole.
-func (r *receiver) refusal(op *driver.Op, err error) {
-	kind := kindOf(err)
+func (r *receiver) refusal(op *driver.Op, err error, maybe bool) {
+	kind, s := kindOf(err), op.Settlement
+	if maybe {
+		// It says nothing of the request before. The kind stays, to tell what to mend.
+		s.Outcome = broker.Outcome{Err: broker.Errorf(broker.ErrUnknownOutcome, errors.Join(kind, err),
+			"%s %q on %s: asked again after a lost answer", s.Action, s.Delivery.ID, r.name)}
+		return
+	}
 	if kind == broker.ErrNotFound {
 		// The subscription is gone, and the delivery with it.
-		s := op.Settlement
 		s.Outcome = broker.Outcome{State: broker.LeaseLost, Err: broker.Errorf(broker.ErrLeaseLost, err, "%s %q on %s", s.Action, s.Delivery.ID, r.name)}
 		return
 	}
