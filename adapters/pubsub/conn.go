@@ -2,6 +2,9 @@ package pubsub
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
+	"io/fs"
 	"net"
 	"os"
 	"strings"
@@ -41,7 +44,7 @@ func New(client *sdk.Client, opts ...Option) (broker.Conn, error) {
 // unless the environment's PUBSUB_EMULATOR_HOST names an emulator. An endpoint
 // on the loopback is an emulator: no TLS, no credentials. Dial doesn't wait for
 // the network; the first call does. It returns broker.ErrUnauthorized where there
-// are no credentials to be found.
+// are no credentials to be found, or their file can't be read.
 func Dial(ctx context.Context, project string, opts ...Option) (broker.Conn, error) {
 	o, err := collect(opts)
 	if err != nil {
@@ -60,12 +63,20 @@ func Dial(ctx context.Context, project string, opts ...Option) (broker.Conn, err
 	client, err := sdk.NewClient(ctx, project, o.clientOptions()...)
 	if err != nil {
 		kind := error(broker.ErrUnavailable)
-		if strings.Contains(err.Error(), "credentials") { // the SDK has no error of its own for it
+		if noCredentials(err) {
 			kind = broker.ErrUnauthorized
 		}
 		return nil, broker.Errorf(kind, err, "pubsub: dial project %s", project)
 	}
 	return driver.New(newConn(client, o, true)), nil
+}
+
+// noCredentials reports whether that is why there is no client. The SDK has no error
+// of its own for it, and hands on those of the credentials' file as they are.
+func noCredentials(err error) bool {
+	var file *fs.PathError
+	var text *json.SyntaxError
+	return errors.As(err, &file) || errors.As(err, &text) || strings.Contains(err.Error(), "credentials")
 }
 
 // clientOptions are the SDK's options for what o says.
