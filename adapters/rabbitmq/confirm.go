@@ -19,7 +19,7 @@ const (
 	inFlight             // left, and has no answer
 	stored               // confirmed, and not returned
 	nacked               // basic.nack
-	returned             // basic.return: no queue took it
+	returned             // basic.return: no queue took it, or, in a wary flight, its like
 	unfit                // never sent: the protocol can't hold it
 )
 
@@ -29,6 +29,7 @@ type cargo interface {
 	// protocol can't hold it. p may hold an earlier message.
 	fill(i int, p *amqp.Publishing) (exchange, key string, err error)
 	field(i int) string // its message-id
+	where(i int) place  // as fill says
 	size(i int) int     // of its body
 	keyed(i int) bool   // it must not overtake one before it
 }
@@ -37,6 +38,9 @@ type cargo interface {
 type flight struct {
 	cargo
 	n int
+	// wary is set where a message must not pass for stored in the place of another
+	// that looks the same: its original would be acked. All flights of a sender agree.
+	wary bool
 
 	fates []fate
 	marks []*amqp.DeferredConfirmation
@@ -112,16 +116,22 @@ func (c *confirmer) heed(returns <-chan amqp.Return, closes <-chan *amqp.Error) 
 }
 
 // mark finds the message that a return is of. A return carries no tag, so it is
-// known by its ID; of several with one ID in flight the first is meant, for the
-// broker returns in the order of publishing. Its confirm, which comes later, may
-// have been read by now.
+// known by its ID and where it was to go. Of several such in flight any may be
+// meant, for bindings change, and the return's confirm, which comes later, may have
+// been read by now: the first is marked, or all that are wary.
 func (c *confirmer) mark(r *amqp.Return) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, f := range c.flights {
 		for i := f.from; i < f.sent; i++ {
-			if f.fates[i] == inFlight && f.field(i) == r.MessageId {
-				f.fates[i] = returned
+			if f.fates[i] != inFlight || f.field(i) != r.MessageId {
+				continue
+			}
+			if to := f.where(i); to.exchange != r.Exchange || to.key != r.RoutingKey {
+				continue
+			}
+			f.fates[i] = returned
+			if !f.wary {
 				return
 			}
 		}

@@ -143,7 +143,9 @@
 // The DeadLetter action, and a Nack at the last of Entity.MaxDeliveries, publish a
 // confirmed copy to the dead-letter topic, with onceline-dead-letter-reason, -source
 // and -attempts, and then ack; a crash in between makes a second letter. If no queue
-// takes the copy the delivery stays as it was. A reject would do without the copy,
+// takes the copy the delivery stays as it was; so do all whose copies are on their
+// way to that place with the same message-id, or with none like it, for the broker
+// doesn't say which it returns. A reject would do without the copy,
 // but has no room for the reason, and on a classic queue loses messages when the
 // node dies (RMQ-F-17). Deliveries that end with a consumer's death are counted by
 // the quorum queue itself, which moves the message at least once; its reason is

@@ -112,6 +112,7 @@ func (x *publishing) field(i int) string {
 	return f
 }
 
+func (x *publishing) where(int) place  { return x.to }
 func (x *publishing) size(i int) int   { return len(x.msgs[i].Body) }
 func (x *publishing) keyed(i int) bool { return x.msgs[i].Key != "" }
 

@@ -178,6 +178,7 @@ func (s *settling) fill(i int, p *amqp.Publishing) (string, string, error) {
 }
 
 func (s *settling) field(i int) string { return s.held(s.copies[i].op).d.MessageId }
+func (s *settling) where(i int) place  { return s.copies[i].to }
 func (s *settling) keyed(int) bool     { return false } // what is given back has lost its place anyway
 func (s *settling) size(i int) int     { return len(s.held(s.copies[i].op).d.Body) }
 
@@ -204,6 +205,7 @@ func (s *settling) copy(ctx context.Context) {
 	}
 	if bad == nil {
 		s.flight.reset(s, len(s.copies))
+		s.flight.wary = true
 		s.r.c.copies.run(ctx, &s.flight, true)
 	}
 	for i := range s.copies {

@@ -1,7 +1,9 @@
 package rabbitmq
 
 import (
+	"context"
 	"errors"
+	"sync"
 	"testing"
 	"time"
 
@@ -180,5 +182,69 @@ func TestCancelByNode(t *testing.T) {
 	}
 	if o, err := late.Ack(t.Context()); o.State != broker.LeaseLost {
 		t.Errorf("the late one: %v, %v", o.State, err)
+	}
+}
+
+// nameless is a receiver with n deliveries of another producer, which have no
+// message-id. No queue is bound to its dead-letter exchange.
+func nameless(t *testing.T, h *host, n int) (broker.Entity, []broker.Delivery, broker.Receiver) {
+	t.Helper()
+	c := h.dial(t)
+	e := entity(t, c, func(e *broker.Entity) { e.DeadLetter = e.Topic + "-dead" })
+	ch := h.raw(t)
+	for i := range n {
+		if err := ch.Publish(e.Topic, "", false, false, amqp.Publishing{Body: []byte{byte(i)}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	r := receiverOf(t, c, e.Subscription)
+	return e, receive(t, r, n), r
+}
+
+// TestReturnOfAnotherPlace: of two copies with one message-id the one that came back
+// is known by where it was to go.
+func TestReturnOfAnotherPlace(t *testing.T) {
+	t.Parallel()
+	_, ds, r := nameless(t, emulate(t), 2)
+	s := []broker.Settlement{{Delivery: &ds[0], Action: broker.Nack, Delay: time.Minute}, {Delivery: &ds[1], Action: broker.DeadLetter}}
+	_ = r.Settle(t.Context(), s) // the outcomes say it
+	if o := s[0].Outcome; o.State != broker.Sent {
+		t.Errorf("the nack, whose copy is stored: %v, %v", o.State, o.Err)
+	}
+	if o := s[1].Outcome; o.State.OK() || !errors.Is(o.Err, broker.ErrUnroutable) {
+		t.Errorf("the dead letter, which is in no queue: %v, %v", o.State, o.Err)
+	}
+}
+
+// TestReturnOfATwin: two copies with one message-id are on their way to one place,
+// whose queue is unbound between them. The second is not acked.
+func TestReturnOfATwin(t *testing.T) {
+	t.Parallel()
+	h := emulate(t)
+	e, ds, _ := nameless(t, h, 2)
+	ch := h.raw(t)
+	if _, err := ch.QueueDeclare("letters", true, false, false, false, nil); err != nil {
+		t.Fatal(err)
+	}
+	if err := ch.QueueBind("letters", "", e.DeadLetter, false, nil); err != nil {
+		t.Fatal(err)
+	}
+	i := h.inject(fault.Fault{Op: fault.Publish, Kind: fault.LoseResponse, Times: 1})
+	ctx, cancel := context.WithTimeout(t.Context(), mustCome)
+	var first sync.WaitGroup
+	defer first.Wait()
+	defer cancel()
+	first.Go(func() { _, _ = ds[0].DeadLetter(ctx, "stored") }) // it waits for its confirm
+	if err := i.WaitApplied(ctx); err != nil {
+		t.Fatal(err)
+	}
+	if err := ch.QueueUnbind("letters", "", e.DeadLetter, nil); err != nil {
+		t.Fatal(err)
+	}
+	if o, err := ds[1].DeadLetter(ctx, "returned"); o.State.OK() || !errors.Is(err, broker.ErrUnroutable) {
+		t.Errorf("the dead letter that is in no queue: %v, %v", o.State, err)
+	}
+	if n := ready(t, ch, "letters"); n != 1 {
+		t.Errorf("%d letters, want the first", n)
 	}
 }
