@@ -26,7 +26,7 @@ type streamConn struct {
 	link   *streamLink
 	wishes map[string]streamWishes // by subscription
 	// Publishers for dead letters, by stream.
-	letters map[string]*streamPublisher
+	letters map[string]*letterBox
 }
 
 // streamWishes is what a stream can't keep of a subscription.
@@ -37,7 +37,7 @@ type streamWishes struct {
 }
 
 func newStreamConn(ctx context.Context, s settings) (driver.Conn, error) {
-	c := &streamConn{s: s, log: s.logger, asking: make(chan struct{}, 1), wishes: map[string]streamWishes{}, letters: map[string]*streamPublisher{}}
+	c := &streamConn{s: s, log: s.logger, asking: make(chan struct{}, 1), wishes: map[string]streamWishes{}, letters: map[string]*letterBox{}}
 	if c.log == nil {
 		c.log = slog.Default()
 	}

@@ -33,6 +33,7 @@ type streamEntry struct {
 	due     time.Time // when a nacked one goes out again
 	gives   int       // how often it was handed out
 	handle  uint64    // moves with each hand-out and nack: an older handle is stale
+	letter  *orphan   // its dead letter, if that was given up without an answer
 	epoch   driver.Epoch
 	keyed   bool // key is read
 	settled bool

@@ -179,7 +179,7 @@ func (r *streamReceiver) deadLetter(ctx context.Context, ops []*driver.Op) (any 
 	}
 	p, err := r.conn.lettersTo(ctx, r.wishes.deadLetter)
 	if err == nil {
-		p.Publish(ctx, msgs, receipts)
+		err = p.post(ctx, ops, msgs, receipts)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -224,8 +224,46 @@ func streamLetter(e *streamEntry, reason, subscription string) broker.Message {
 	return m
 }
 
+// letterBox is a connection's publisher to a dead-letter stream.
+type letterBox struct {
+	*streamPublisher
+	posting chan struct{} // holds a token during a post; guards the entries' letter
+}
+
+// post publishes the letters of ops. A publisher takes a message for the retry of one
+// with its ID and Copy that was given up, and the broker drops it. But two stored
+// messages can have one ID, or none, and two subscriptions read one message: so
+// what was given up is forgotten before any other letter could be taken for it.
+func (b *letterBox) post(ctx context.Context, ops []*driver.Op, msgs []broker.Message, receipts []broker.Receipt) error {
+	select {
+	case b.posting <- struct{}{}:
+		defer func() { <-b.posting }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	alike := make(map[string]int, len(msgs))
+	b.mu.Lock()
+	for i, op := range ops {
+		k := orphanKey(&msgs[i])
+		alike[k]++
+		if b.gone[k] != op.Token.Ref.(*streamEntry).letter {
+			delete(b.gone, k)
+		}
+	}
+	b.mu.Unlock()
+	b.Publish(ctx, msgs, receipts)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for i, op := range ops {
+		if k := orphanKey(&msgs[i]); alike[k] == 1 { // of several nobody knows whose it is
+			op.Token.Ref.(*streamEntry).letter = b.gone[k]
+		}
+	}
+	return nil
+}
+
 // lettersTo returns the publisher for a dead-letter stream.
-func (c *streamConn) lettersTo(ctx context.Context, stream string) (*streamPublisher, error) {
+func (c *streamConn) lettersTo(ctx context.Context, stream string) (*letterBox, error) {
 	c.mu.Lock()
 	p := c.letters[stream]
 	c.mu.Unlock()
@@ -244,7 +282,7 @@ func (c *streamConn) lettersTo(ctx context.Context, stream string) (*streamPubli
 	if c.letters == nil {
 		return nil, broker.ErrClosed
 	}
-	p = c.newPublisher(stream, l.frameMax, false)
+	p = &letterBox{c.newPublisher(stream, l.frameMax, false), make(chan struct{}, 1)}
 	c.letters[stream] = p
 	return p, nil
 }
