@@ -6,8 +6,11 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"sync"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
@@ -76,6 +79,8 @@ func (s *settling) move(ctx context.Context) {
 		}
 		var m broker.Message
 		fill(&m, h.msg)
+		// Those of an earlier death would be found before this one's.
+		m.Headers = slices.DeleteFunc(m.Headers, func(h broker.Header) bool { return slices.Contains(markNames[:], h.Key) })
 		if m.Time.IsZero() {
 			m.Time = r.c.Now()
 		}
@@ -122,10 +127,10 @@ func (r *receiver) letterOf(m *broker.Message, t *broker.Settlement, h *held) le
 		reason = fmt.Sprintf("nacked at the last of %d deliveries", r.q.MaxDeliveries)
 	}
 	reason = driver.Shorten(reason, maxReason)
-	// The same for each try to move this message, another for the same message
-	// of another queue, which has a story of its own.
+	// The same for each try to move this stored message, another for every other
+	// with its ID: of another queue, sent again, or moved back (SQS-F-37).
 	sum := sha256.New()
-	for _, part := range [...]string{r.q.Name, m.ID, m.Copy} {
+	for _, part := range [...]string{r.q.Name, aws.ToString(h.msg.MessageId), m.ID, m.Copy} {
 		sum.Write(strconv.AppendInt(nil, int64(len(part)), 10))
 		sum.Write([]byte{' '})
 		sum.Write([]byte(part))

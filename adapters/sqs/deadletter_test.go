@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	awssqs "github.com/aws/aws-sdk-go-v2/service/sqs"
+
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
 )
@@ -159,5 +161,35 @@ func TestLettersInBatches(t *testing.T) {
 	}
 	if n := len(receiveAll(t, dead, 25)); n != 25 {
 		t.Errorf("%d letters", n)
+	}
+}
+
+// A letter that is moved back is a new message (SQS-F-37), and so is its next
+// letter, within the five minutes too.
+func TestLetterOfMovedBack(t *testing.T) {
+	t.Parallel()
+	_, p, r, dead, _ := letterEnds(t, true)
+	var client *awssqs.Client
+	var from, to Queue
+	if !r.As(&client) || !r.As(&to) || !dead.As(&from) {
+		t.Fatal("no client or queue")
+	}
+	die := func(reason string) {
+		t.Helper()
+		if o, err := receiveOne(t, r).DeadLetter(t.Context(), reason); err != nil || o.State != broker.Confirmed {
+			t.Fatalf("%s: %+v", reason, o)
+		}
+	}
+	publish(t, p, keyed("k", "x")...)
+	die("first")
+	home := strings.TrimSuffix(to.DeadLetter, from.Name) + to.Name
+	if _, err := client.StartMessageMoveTask(t.Context(), &awssqs.StartMessageMoveTaskInput{SourceArn: &to.DeadLetter, DestinationArn: &home}); err != nil {
+		t.Fatal(err)
+	}
+	die("second")
+	publish(t, p, keyed("k", "y")...)
+	die("behind it")
+	if d := receiveOne(t, dead); d.ID != "x" || d.Headers.Get(driver.HeaderReason) != "second" || len(d.Headers) != 3 {
+		t.Errorf("the first letter is %q %q, want the second of x", d.ID, d.Headers)
 	}
 }

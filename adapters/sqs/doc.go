@@ -145,7 +145,8 @@
 // With a redrive policy the action DeadLetter and the Nack of the last delivery
 // send the message to the dead-letter queue, with all its headers and
 // onceline-dead-letter-reason, -source and -attempts, and delete it then. The
-// copy's dedup ID is the same on each try. If it can't be sent, a DeadLetter
+// copy's dedup ID is the same on each try, and another for each message that the
+// queue has stored, one that was moved back too. If it can't be sent, a DeadLetter
 // leaves the delivery as it was, and a Nack is a plain one, after which the
 // service's own policy moves the message, as it does one whose last lease ended:
 // when somebody next receives from the queue, and without a reason (SQS-F-34,
