@@ -126,8 +126,9 @@ func (r *receiver) copyOf(l *letter, to string) *natsgo.Msg {
 	a, _ := parseAckSubject(l.msg.Reply)
 	id := first(l.msg.Header, headerMsgID)
 	// The same for each try to move this message, another for the same message
-	// of another subscription, which has a story of its own.
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d %s", r.name(), a.stream, id))
+	// of another subscription, which has a story of its own. The time tells apart
+	// what has one sequence in a stream and in the one made in its place.
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d %s %s", r.name(), a.stream, a.stored, id))
 	m.Header[headerMsgID] = []string{"onceline-dead-letter-" + hex.EncodeToString(sum[:])}
 	if _, has := m.Header[driver.HeaderID]; !has {
 		m.Header[driver.HeaderID] = []string{driver.Escape(id)}

@@ -237,3 +237,32 @@ func TestOverLimitAndNoStream(t *testing.T) {
 		return err == nil && ds[0].ID == "y"
 	})
 }
+
+// A stream that is made anew counts from 1 again: its message is another one than
+// that of the same ID and sequence before it.
+func TestDeadLetterOfStreamMadeAnew(t *testing.T) {
+	t.Parallel()
+	c, e, p, r, _ := letterbox(t, 0, 30*time.Second)
+	die := func(r broker.Receiver) {
+		t.Helper()
+		publish(t, p, message("x"))
+		if o, err := receiveOne(t, r).DeadLetter(t.Context(), "why"); err != nil || o.State != broker.Confirmed {
+			t.Fatalf("%v %v", o.State, err)
+		}
+		closing(t, r)
+	}
+	die(r)
+	js := connOf(t, c).js
+	name, err := js.StreamNameBySubject(t.Context(), e.Topic)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := js.DeleteStream(t.Context(), name); err != nil {
+		t.Fatal(err)
+	}
+	ensure(t, c, e)
+	die(receiverOf(t, c, e.Subscription))
+	if n := stored(t, c, e.DeadLetter); n != 2 {
+		t.Errorf("%d letters, want 2", n)
+	}
+}

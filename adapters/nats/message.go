@@ -234,6 +234,7 @@ func nativeHeaders(h natsgo.Header) broker.Headers {
 type ackInfo struct {
 	delivered uint64 // how often the server has handed the message out, this time included
 	stream    uint64 // sequence in the stream
+	stored    string // when the stream took it, in nanoseconds
 	pending   uint64 // messages that wait behind this one for the consumer
 }
 
@@ -265,6 +266,7 @@ func parseAckSubject(reply string) (a ackInfo, ok bool) {
 	var okD, okS, okP bool
 	a.delivered, okD = decimal(tokens[at])
 	a.stream, okS = decimal(tokens[at+1])
+	a.stored = tokens[at+3]
 	a.pending, okP = decimal(tokens[at+4])
 	return a, okD && okS && okP && a.delivered > 0
 }
