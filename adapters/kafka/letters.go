@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -29,16 +30,19 @@ func (c *conn) sendLetters(ctx context.Context, w wishes, subscription string, o
 	if err != nil {
 		return fail(err)
 	}
-	msgs := make([]broker.Message, len(recs))
+	msgs, names := make([]broker.Message, len(recs)), make([]broker.Message, len(recs))
 	for i, rec := range recs {
 		reason := "delivered too often"
 		if ops[i] != nil && ops[i].Settlement.Action == broker.DeadLetter {
 			reason = ops[i].Settlement.Reason
 		}
 		msgs[i] = letter(rec, reason, subscription, attempts[i])
+		// Not by its ID alone: another record may have that too, or another
+		// subscription this record, and would be settled without a letter of its own.
+		names[i] = broker.Message{ID: fmt.Sprintf("%q %q %d %d %d", subscription, rec.Topic, rec.Partition, rec.Offset, rec.Timestamp.UnixMilli()), Copy: msgs[i].ID}
 	}
 	receipts := make([]broker.Receipt, len(msgs))
-	p.Publish(ctx, msgs, receipts)
+	p.publish(ctx, msgs, names, receipts, false)
 	for i := range receipts {
 		errs[i] = receipts[i].Err
 	}

@@ -148,16 +148,18 @@ func (f *flight) footprint() int { return cap(f.buf) + 256*cap(f.slots) + 64*cap
 
 // Publish is driver.Publisher's.
 func (p *publisher) Publish(ctx context.Context, msgs []broker.Message, receipts []broker.Receipt) {
-	p.publish(ctx, msgs, receipts, false)
+	p.publish(ctx, msgs, msgs, receipts, false)
 }
 
 // PublishGiven is driver.GivenPublisher's.
 func (p *publisher) PublishGiven(ctx context.Context, msgs []broker.Message, receipts []broker.Receipt) {
-	p.publish(ctx, msgs, receipts, true)
+	p.publish(ctx, msgs, msgs, receipts, true)
 }
 
-func (p *publisher) publish(ctx context.Context, msgs []broker.Message, receipts []broker.Receipt, given bool) {
-	joined := p.joins.find(msgs)
+// publish sends msgs. The ID and Copy of names[i] are what a retry of msgs[i] is
+// known by.
+func (p *publisher) publish(ctx context.Context, msgs, names []broker.Message, receipts []broker.Receipt, given bool) {
+	joined := p.joins.find(names)
 	prod, err := p.producer()
 	if err != nil {
 		p.refuse(receipts, joined, 0, broker.ErrUnavailable, err)
@@ -184,10 +186,10 @@ func (p *publisher) publish(ctx context.Context, msgs []broker.Message, receipts
 	}
 	at := 0
 	for _, f := range [2]*flight{first, second} {
-		at = p.land(ctx, f, msgs, receipts, joined, at)
+		at = p.land(ctx, f, names, receipts, joined, at)
 	}
 	for _, f := range more {
-		at = p.land(ctx, f, msgs, receipts, joined, at)
+		at = p.land(ctx, f, names, receipts, joined, at)
 	}
 	for i, s := range joined {
 		p.awaitJoined(ctx, s, &receipts[i])
@@ -286,7 +288,7 @@ func (f *flight) finish() {
 }
 
 // land waits for a flight and writes its receipts, which begin with message at.
-func (p *publisher) land(ctx context.Context, f *flight, msgs []broker.Message, receipts []broker.Receipt, joined map[int]*slot, at int) int {
+func (p *publisher) land(ctx context.Context, f *flight, names []broker.Message, receipts []broker.Receipt, joined map[int]*slot, at int) int {
 	if f == nil {
 		return at
 	}
@@ -304,7 +306,7 @@ func (p *publisher) land(ctx context.Context, f *flight, msgs []broker.Message, 
 		}
 	}
 	if !over {
-		p.joins.abandon(f, msgs[at:at+n], p.own == nil)
+		p.joins.abandon(f, names[at:at+n], p.own == nil)
 	}
 	var lost error
 	for i := range f.slots {
