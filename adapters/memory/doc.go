@@ -30,8 +30,8 @@
 // there is none ([Stats]): it is kept and not delivered again.
 //
 // A dead letter keeps ID, Copy, key, headers and body and gets the three headers
-// of package driver. The dead-letter topic dedups it by its ID and subscription,
-// apart from what is published there, and doesn't apply its limit of the body.
+// of package driver. Each stored message has a letter of its own: the dead-letter
+// topic applies neither its dedup nor its limit of the body.
 //
 // With Entity.Ordered one message of a key is out at a time; the next one comes
 // when it is acked, dead-lettered or parked. Messages without a key wait for none.

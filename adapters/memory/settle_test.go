@@ -174,7 +174,7 @@ func TestDeadLetter(t *testing.T) {
 			x.want("attempt", d.Attempt.Number, 1)
 		})
 	}
-	t.Run("twice adds no copy", func(t *testing.T) {
+	t.Run("each stored message has its own", func(t *testing.T) {
 		x := newBench(t, broker.Entity{Window: time.Second, DeadLetter: "dead"})
 		must(t, x.conn.Ensure(t.Context(), broker.Entity{Topic: "orders", Subscription: "orders/audit", DeadLetter: "dead"}))
 		x.publish("a")
@@ -184,9 +184,24 @@ func TestDeadLetter(t *testing.T) {
 		x.settled(x.one(x.rcv).DeadLetter(t.Context(), "second"))
 		// Another subscription's dead letter is another message.
 		x.settled(x.one(x.receiver("orders/audit")).DeadLetter(t.Context(), "third"))
-		ds := dead(x)
-		x.want("dead letters", len(ds), 2)
-		x.want("reasons", ds[0].Headers.Get(driver.HeaderReason)+ds[1].Headers.Get(driver.HeaderReason), "firstthird")
+		var reasons []string
+		for _, d := range dead(x) {
+			reasons = append(reasons, d.Headers.Get(driver.HeaderReason))
+		}
+		x.want("reasons", reasons, []string{"first", "second", "third"})
+	})
+	t.Run("of a topic made anew", func(t *testing.T) {
+		x := newBench(t, broker.Entity{DeadLetter: "dead"})
+		dead(x) // which keeps the dead-letter topic
+		e := broker.Entity{Topic: "anew", Subscription: "anew/read", DeadLetter: "dead"}
+		for range 2 {
+			must(t, x.conn.Ensure(t.Context(), e))
+			_, err := x.publisher(e.Topic).Publish(t.Context(), message("a"))
+			must(t, err)
+			x.settled(x.one(x.receiver(e.Subscription)).DeadLetter(t.Context(), "why"))
+			must(t, x.conn.Delete(t.Context(), e))
+		}
+		x.want("dead letters", len(dead(x)), 2)
 	})
 	t.Run("of a dead letter", func(t *testing.T) {
 		x := newBench(t, broker.Entity{DeadLetter: "dead"})

@@ -224,9 +224,9 @@ func (t *topic) subscribe(s *subscription) {
 }
 
 // bury stores the dead-letter copy of an item of s: ID, Copy, key, body and
-// headers are its own, and three headers say where it comes from. It is deduped
-// by subscription and ID, so that a repeated dead-lettering adds no copy, and
-// two subscriptions' dead letters don't take each other's place.
+// headers are its own, and three headers say where it comes from. Its scope is
+// its own offset, so that it is nobody's duplicate: the item ends under the same
+// lock, and an earlier letter with its ID is that of another stored message.
 func (t *topic) bury(s *subscription, it *item, reason string, now int64) {
 	m := it.cell.msg
 	headers := make(broker.Headers, 0, len(m.Headers)+3)
@@ -247,7 +247,7 @@ func (t *topic) bury(s *subscription, it *item, reason string, now int64) {
 	}
 	m.Headers = headers
 	var receipt [1]broker.Receipt
-	t.append([]broker.Message{m}, receipt[:], s.name, now, true)
+	t.append([]broker.Message{m}, receipt[:], "letter "+strconv.FormatUint(t.next, 10), now, true)
 }
 
 // lose forgets the messages from offset on: those of the subscriptions, those
