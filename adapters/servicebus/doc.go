@@ -124,12 +124,12 @@
 //
 // # Settling
 //
-// The SDK settles one message a call; a batch is settled by 16 workers, which
-// start with the call and end with it. A lost lock is LeaseLost at once: the SDK's
-// own repeats, which take up to a minute (SB-F-51), are suppressed. What has no
-// answer within [SettleTimeout] is Unknown. Asked again, it is settled by its lock
-// token through the management link; "lock lost" then doesn't say whether the first
-// was taken, and the outcome stays Unknown (SB-F-16).
+// The SDK settles one message a call; a batch is settled by up to 16 workers, which
+// are kept for later calls until the receiver is idle or closed. A lost lock is
+// LeaseLost at once: the SDK's own repeats, which take up to a minute (SB-F-51), are
+// suppressed. What has no answer within [SettleTimeout] is Unknown. Asked again, it is
+// settled by its lock token through the management link; "lock lost" then doesn't say
+// whether the first was taken, and the outcome stays Unknown (SB-F-16).
 //
 // Deliveries of a queue outlive their link and connection: they are settled by
 // lock token over the next one. A Nack's delay is broker.ErrUnsupported (SB-F-21),
