@@ -165,7 +165,7 @@ func common() map[boundary.Claim]boundary.Entry {
 		},
 		boundary.DeliverDeadLetter: {
 			Declared: boundary.Moved, Documented: boundary.Moved, Sources: []string{"PS-F-27", "PS-F-37"},
-			Note: "By the service from 5 deliveries up, whose agent needs the right to publish there and to subscribe here, and which may deliver a few times more. Below 5, and for the action, by the adapter, so by a receiver that runs. A dead-letter topic without a subscription loses messages.",
+			Note: "By the service from 5 deliveries up, whose agent needs the right to publish there and to subscribe here, and which may deliver a few times more. Below 5, and for the action, by the adapter, so by a receiver that runs. A dead-letter topic without a subscription or retention loses what the service moves. The adapter moves nothing there (ErrUnroutable) if it may look at the topic, and the message comes again until the service moves it.",
 		},
 		boundary.SettleStale: {
 			Declared: boundary.Refused, Sources: []string{"PS-F-08", "PS-F-16"},

@@ -8,6 +8,9 @@ import (
 	"strconv"
 
 	pb "cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
+	"google.golang.org/api/iterator"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
@@ -71,11 +74,39 @@ func (r *receiver) copyOps(ctx context.Context, ops []*driver.Op) []*driver.Op {
 
 func (r *receiver) publishLetters(ctx context.Context, letters []*pb.PubsubMessage) []broker.Receipt {
 	receipts := make([]broker.Receipt, len(letters))
-	if len(letters) > 0 {
-		p := &publisher{c: r.c, topic: r.deadLetter, closing: r.abort}
-		p.byKey(ctx, letters, receipts)
+	if len(letters) == 0 {
+		return receipts
 	}
+	if err := r.routable(ctx); err != nil {
+		for i := range receipts {
+			receipts[i] = broker.Receipt{Verdict: broker.Refused, Err: err}
+		}
+		return receipts
+	}
+	p := &publisher{c: r.c, topic: r.deadLetter, closing: r.abort}
+	p.byKey(ctx, letters, receipts)
 	return receipts
+}
+
+// routable is nil if the dead-letter topic keeps what comes to it, or if there is no
+// way to know: the service takes a message for nobody like any other (PS-F-27). The
+// answer isn't remembered, for a subscription may be deleted or expire.
+func (r *receiver) routable(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	defer cancel()
+	_, err := r.c.topics.ListTopicSubscriptions(ctx, &pb.ListTopicSubscriptionsRequest{Topic: r.deadLetter, PageSize: 1}, once).Next()
+	if errors.Is(err, iterator.Done) {
+		var t *pb.Topic
+		t, err = r.c.topics.GetTopic(ctx, &pb.GetTopicRequest{Topic: r.deadLetter}, once)
+		if err == nil && t.GetMessageRetentionDuration().AsDuration() <= 0 {
+			return broker.Errorf(broker.ErrUnroutable, nil, "the dead-letter topic %s has no subscription and retains nothing", r.deadLetter)
+		}
+	}
+	switch status.Code(err) {
+	case codes.OK, codes.PermissionDenied, codes.Unimplemented:
+		return nil
+	}
+	return failure(ctx, err, "look for a subscription of the dead-letter topic %s", r.deadLetter)
 }
 
 // letter is the message that goes to the dead-letter topic: body, key and all
@@ -103,7 +134,7 @@ func (r *receiver) letter(m *pb.ReceivedMessage, reason string, deliveries int) 
 
 // kindOfLetter is the kind of an outcome whose copy could not be published.
 func kindOfLetter(err error) error {
-	for _, kind := range []error{broker.ErrUnknownOutcome, broker.ErrNotFound, broker.ErrTooLarge, broker.ErrBusy, broker.ErrUnauthorized, broker.ErrInvalid, broker.ErrClosed} {
+	for _, kind := range []error{broker.ErrUnknownOutcome, broker.ErrUnroutable, broker.ErrNotFound, broker.ErrTooLarge, broker.ErrBusy, broker.ErrUnauthorized, broker.ErrInvalid, broker.ErrClosed} {
 		if errors.Is(err, kind) {
 			return kind
 		}

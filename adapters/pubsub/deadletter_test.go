@@ -8,6 +8,11 @@ import (
 	"testing"
 	"time"
 
+	pb "cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/fieldmaskpb"
+
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
 	"github.com/onceline/onceline/localstack/fault"
@@ -79,6 +84,7 @@ func TestDeadLetter(t *testing.T) {
 // A copy that can't be published leaves the delivery as it was.
 func TestDeadLetterFails(t *testing.T) {
 	g := ends(t, true, func(e *broker.Entity) { e.DeadLetter = e.Topic + "-dead" })
+	g.letters(t)
 	publish(t, g.pub, message("x"))
 	d := receiveOne(t, g.rcv)
 	g.inject(t, fault.Fault{Op: fault.Publish, Kind: fault.Error, Code: 7, Match: g.e.DeadLetter, Times: 1})
@@ -119,4 +125,79 @@ func TestDeadLetterIsCopiedOnce(t *testing.T) {
 	ack(t, dead, *receiveOne(t, dead))
 	nothing(t, dead)
 	nothing(t, g.rcv)
+}
+
+// letters subscribes to the dead-letter topic.
+func (g *rig) letters(t *testing.T) broker.Receiver {
+	t.Helper()
+	e := entity(func(e *broker.Entity) { e.Topic, e.Lease = g.e.DeadLetter, time.Minute })
+	ensure(t, g.conn, e)
+	return receiverOf(t, g.conn, e.Subscription)
+}
+
+// lastDelivery is an entity whose first delivery is the last.
+func lastDelivery(e *broker.Entity) {
+	e.DeadLetter, e.MaxDeliveries, e.Lease = e.Topic+"-dead", 1, time.Minute
+}
+
+// No letter goes to a topic that would keep nothing (PS-F-27): the delivery stays.
+func TestDeadLetterUnroutable(t *testing.T) {
+	for _, action := range []broker.Action{broker.DeadLetter, broker.Nack} {
+		t.Run(action.String(), func(t *testing.T) {
+			g := ends(t, true, lastDelivery)
+			publish(t, g.pub, message("x"))
+			d := receiveOne(t, g.rcv)
+			s := []broker.Settlement{{Delivery: d, Action: action}}
+			if err := g.rcv.Settle(t.Context(), s); s[0].Outcome.State.OK() || !errors.Is(err, broker.ErrUnroutable) {
+				t.Fatalf("%v, %v", s[0].Outcome.State, err)
+			}
+			dead := g.letters(t)
+			settle(t, g.rcv, action, *d)
+			if l := receiveOne(t, dead); l.ID != "x" {
+				t.Errorf("the dead letter is %q", l.ID)
+			}
+		})
+	}
+	t.Run("past the last lease", func(t *testing.T) {
+		g := ends(t, true, lastDelivery)
+		publish(t, g.pub, message("x"))
+		receiveOne(t, g.rcv)
+		g.Clock().Advance(61 * time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), mustCome)
+		defer cancel()
+		if ds, err := g.rcv.Receive(ctx, 1); !errors.Is(err, broker.ErrUnroutable) {
+			t.Errorf("%d deliveries, %v", len(ds), err)
+		}
+	})
+}
+
+// A topic without a subscription gets the letter if it retains messages, or if there
+// is no looking; not if the look merely failed.
+func TestDeadLetterWithoutSubscription(t *testing.T) {
+	for name, c := range map[string]struct {
+		look codes.Code
+		want error
+	}{
+		"retained":        {codes.OK, nil},
+		"denied":          {codes.PermissionDenied, nil},
+		"not implemented": {codes.Unimplemented, nil},
+		"unavailable":     {codes.Unavailable, broker.ErrUnavailable},
+		"not found":       {codes.NotFound, broker.ErrNotFound},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := ends(t, true, lastDelivery)
+			if c.look != codes.OK {
+				g.inject(t, fault.Fault{API: "ListTopicSubscriptions", Kind: fault.Error, Code: int(c.look)})
+			} else if _, err := connOf(t, g.conn).topics.UpdateTopic(t.Context(), &pb.UpdateTopicRequest{
+				Topic:      &pb.Topic{Name: "projects/p/topics/" + g.e.DeadLetter, MessageRetentionDuration: durationpb.New(time.Hour)},
+				UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"message_retention_duration"}},
+			}); err != nil {
+				t.Fatal(err)
+			}
+			publish(t, g.pub, message("x"))
+			if o, err := receiveOne(t, g.rcv).DeadLetter(t.Context(), "why"); !errors.Is(err, c.want) || o.State.OK() != (c.want == nil) {
+				t.Errorf("%v, %v; want %v", o.State, err, c.want)
+			}
+		})
+	}
 }

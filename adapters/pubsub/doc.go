@@ -116,6 +116,15 @@
 // case, -reason where the adapter moved it. If the ack of a moved message is lost
 // it can be moved twice.
 //
+// A topic that has no subscription and retains no messages keeps nothing (PS-F-27).
+// So each call that has letters to publish looks first, by an administrative request
+// or two. If they would be lost it is broker.ErrUnroutable, of the settle or of
+// Receive, and the message stays; so it does if the look fails. A caller without the
+// right to look (pubsub.topics.get on the dead-letter topic), or on an emulator
+// without the call, publishes unseen. The service's own policy never looks: after its
+// count of deliveries, which is 5 for a limit below that, it moves a message that has
+// stayed, and without a subscription that is lost.
+//
 // # Raw access
 //
 // As of a connection, publisher or receiver sets a *pubsub.Client,

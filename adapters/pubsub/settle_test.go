@@ -20,6 +20,7 @@ import (
 // The ack of a dead letter takes its place among the acks of its key (PS-F-38).
 func TestDeadLetterAmongOrderedAcks(t *testing.T) {
 	g := ends(t, true, func(e *broker.Entity) { e.Ordered, e.DeadLetter, e.Lease = true, e.Topic+"-dead", time.Minute })
+	g.letters(t)
 	ms := messages(3, "m")
 	for i := range ms {
 		ms[i].Key = "k"

@@ -132,6 +132,8 @@ func pubsubRight(line string) []string {
 		return []string{"pubsub.subscriptions.consume"}
 	case "CreateSubscription":
 		return []string{"pubsub.subscriptions.create", "pubsub.topics.attachSubscription"}
+	case "ListTopicSubscriptions":
+		return []string{"pubsub.topics.get"}
 	}
 	for _, verb := range []string{"Create", "Get", "Delete", "List", "Update"} {
 		if kind, ok := strings.CutPrefix(method, verb); ok {
