@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 
 	pb "cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
@@ -29,21 +30,28 @@ func (r *receiver) moves(op *driver.Op) bool {
 	return false
 }
 
-// copyOps publishes the copies of dead letters and returns the ops whose copy is
-// stored, to be acked. The others stay as they were. A copy that is stored isn't
-// published again when the settle is asked again.
-func (r *receiver) copyOps(ctx context.Context, ops []*driver.Op) []*driver.Op {
+// copyOps publishes the copies of the dead letters among acks, and returns acks without
+// those whose copy isn't stored, which stay as they were. A copy that is stored isn't
+// published again when the settle is asked again, and none is published for a message
+// that is ahead of its key, which would be both moved and delivered again.
+func (r *receiver) copyOps(ctx context.Context, acks []*driver.Op) []*driver.Op {
 	var letters []*pb.PubsubMessage
 	var fresh []*driver.Op
-	stored := ops[:0:0]
-	for _, op := range ops {
+	due := make([]*driver.Op, 0, len(acks))
+	for _, op := range acks {
 		h := heldOf(op)
+		ahead := h.ahead(due)
 		switch {
-		case h.copied.Load():
-			stored = append(stored, op)
+		case !r.moves(op) || h.copied.Load():
+			if !ahead {
+				due = append(due, op)
+			}
 			continue
 		case r.deadLetter == "":
 			r.untouched(op, broker.ErrUnsupported, errNoDeadLetter)
+			continue
+		case ahead:
+			r.untouched(op, broker.ErrConflict, errUnordered)
 			continue
 		}
 		reason := op.Settlement.Reason
@@ -55,7 +63,7 @@ func (r *receiver) copyOps(ctx context.Context, ops []*driver.Op) []*driver.Op {
 			r.untouched(op, broker.ErrTooLarge, err)
 			continue
 		}
-		letters, fresh = append(letters, m), append(fresh, op)
+		letters, fresh, due = append(letters, m), append(fresh, op), append(due, op)
 	}
 	receipts := r.publishLetters(ctx, letters)
 	for i, op := range fresh {
@@ -64,12 +72,12 @@ func (r *receiver) copyOps(ctx context.Context, ops []*driver.Op) []*driver.Op {
 			continue
 		}
 		heldOf(op).copied.Store(true)
-		stored = append(stored, op)
 	}
-	for _, op := range stored {
+	acks = slices.DeleteFunc(acks, func(op *driver.Op) bool { return r.moves(op) && !heldOf(op).copied.Load() })
+	for _, op := range acks {
 		heldOf(op).spend()
 	}
-	return stored
+	return acks
 }
 
 func (r *receiver) publishLetters(ctx context.Context, letters []*pb.PubsubMessage) []broker.Receipt {

@@ -98,7 +98,9 @@
 // ack ID, is Unknown (PS-F-18). With order and exactly-once delivery the service
 // takes the acks of a key in order: they are sorted here within a call, those of
 // dead letters among them, and one that is ahead of an earlier message is
-// ErrConflict and stays held. Handles outlive a lost connection.
+// ErrConflict and stays held, without harm to the acks before it. No dead letter is
+// published for such a one, nor for one behind an ack whose outcome is Unknown. See
+// broker.ConsumeOptions.Unordered. Handles outlive a lost connection.
 //
 // Extend takes 1 to 600 s, in whole seconds; longer is cut, as Outcome.Lease
 // says. A Nack's delay is such an extension by which the handle ends, rounded up;

@@ -16,6 +16,12 @@ type held struct {
 	deadline atomic.Int64 // unix nanoseconds: the end of its lease
 	spent    atomic.Bool  // a terminal settle was sent
 	copied   atomic.Bool  // its copy is in the dead-letter topic
+
+	// For the order of acks; see turn.go.
+	acked    atomic.Bool // the service took its ack
+	returned atomic.Bool // the service took its nack without a delay
+	place    int32       // in the slab
+	earlier  *held       // the one before it of its key; nil where that doesn't count
 }
 
 // slab is what one Receive handed out.
@@ -32,7 +38,7 @@ func (s *slab) add(m *pb.ReceivedMessage, lease time.Time) *held {
 	n := len(s.items)
 	s.items = s.items[:n+1]
 	h := &s.items[n]
-	h.msg, h.slab = m, s
+	h.msg, h.slab, h.place = m, s, int32(n)
 	h.deadline.Store(lease.UnixNano())
 	s.left.Add(1)
 	return h

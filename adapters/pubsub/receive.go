@@ -27,7 +27,8 @@ type receiver struct {
 	deadLetter  string // full name of the topic; empty for none
 	epoch       *driver.Epoch
 
-	pending error // for the next Receive, which alone touches it
+	pending error            // for the next Receive, which alone touches it
+	lastOf  map[string]*held // link's, by key; kept so that no Receive allocates it
 
 	mu      sync.Mutex
 	running *pull // left by a cancelled Receive
@@ -151,6 +152,9 @@ func (r *receiver) add(msgs []*pb.ReceivedMessage, lease time.Time, out *driver.
 		}
 		d.Lease = lease
 		token.Epoch, token.Tag, token.Ref = r.epoch, uint64(i), s.add(m, lease)
+	}
+	if r.inTurns() {
+		r.link(s)
 	}
 	r.mu.Lock()
 	r.slabs = append(r.slabs, s)

@@ -86,7 +86,7 @@ type exchange struct {
 // plan sorts ops into requests.
 func (r *receiver) plan(ctx context.Context, ops []driver.Op) []exchange {
 	var plan []exchange
-	var dead []*driver.Op
+	dead := false
 	at := -1
 	for i := range ops {
 		op := &ops[i]
@@ -96,10 +96,8 @@ func (r *receiver) plan(ctx context.Context, ops []driver.Op) []exchange {
 			r.untouched(op, broker.ErrUnsupported, err)
 			continue
 		case r.moves(op):
-			dead = append(dead, op)
-			continue
-		}
-		if op.Settlement.Action != broker.Extend {
+			seconds, dead = acking, true // among the other acks, once its letter is stored
+		case op.Settlement.Action != broker.Extend:
 			heldOf(op).spend()
 		}
 		if at < 0 || plan[at].seconds != seconds {
@@ -110,17 +108,24 @@ func (r *receiver) plan(ctx context.Context, ops []driver.Op) []exchange {
 		}
 		plan[at].ops = append(plan[at].ops, op)
 	}
-	if len(dead) > 0 {
-		dead = r.copyOps(ctx, dead)
-	}
-	if len(dead) == 0 {
+	if at = slices.IndexFunc(plan, func(x exchange) bool { return x.seconds == acking }); at < 0 {
 		return plan
 	}
-	// With the other acks, among which those of a key must be in order (PS-F-38).
-	if at = slices.IndexFunc(plan, func(x exchange) bool { return x.seconds == acking }); at < 0 {
-		return append(plan, exchange{seconds: acking, ops: dead})
+	acks := &plan[at]
+	if r.inTurns() {
+		slices.SortStableFunc(acks.ops, byPlace)
 	}
-	plan[at].ops = append(plan[at].ops, dead...)
+	if dead {
+		acks.ops = r.copyOps(ctx, acks.ops)
+	}
+	if r.inTurns() {
+		// What is ahead would fail the other acks of its key. It is asked all the same,
+		// after them: the service knows of lost answers and ended leases.
+		var ahead []*driver.Op
+		if acks.ops, ahead = splitAhead(acks.ops); len(ahead) > 0 {
+			plan = append(plan, exchange{seconds: acking, ops: ahead})
+		}
+	}
 	return plan
 }
 
@@ -151,10 +156,6 @@ func (r *receiver) send(ctx context.Context, plan []exchange) {
 	var wait sync.WaitGroup
 	for k := range plan {
 		x := &plan[k]
-		if r.ordered && r.exactlyOnce && x.seconds == acking && len(x.ops) > 1 {
-			// Only in order does the service take acks of one key (PS-F-38).
-			slices.SortStableFunc(x.ops, func(a, b *driver.Op) int { return int(a.Token.Tag) - int(b.Token.Tag) })
-		}
 		for from := 0; from < len(x.ops); {
 			to := r.cut(x.ops, from)
 			part := exchange{x.seconds, x.ops[from:to]}
@@ -251,9 +252,14 @@ func (r *receiver) settled(op *driver.Op, seconds int32, asked time.Time) {
 	if r.exactlyOnce {
 		o.State = broker.Confirmed
 	}
-	if op.Settlement.Action == broker.Extend {
+	switch h := heldOf(op); {
+	case op.Settlement.Action == broker.Extend:
 		o.Lease = asked.Add(time.Duration(seconds) * time.Second)
-		heldOf(op).deadline.Store(o.Lease.UnixNano())
+		h.deadline.Store(o.Lease.UnixNano())
+	case seconds == acking:
+		h.acked.Store(true)
+	case seconds == 0:
+		h.returned.Store(true)
 	}
 	op.Settlement.Outcome = o
 }
