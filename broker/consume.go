@@ -38,6 +38,13 @@ type ConsumeOptions struct {
 	// is what a crash loses.
 	MaxInFlight int
 	// Unordered spreads deliveries over the workers whatever their Key.
+	//
+	// It is not for a subscription that takes the acks of a key in order alone
+	// (boundary.InOrder: Pub/Sub with ordering and exactly-once delivery).
+	// There the ack or dead letter of a message that is done before an earlier one
+	// of its key is refused. It is not asked again: the hook gets an ErrConflict
+	// that says so, the key waits for the end of the lease, and the message is
+	// delivered and handled again, which counts towards Entity.MaxDeliveries.
 	Unordered bool
 
 	// MaxAttempts is how often a message is tried before it is dead-lettered.

@@ -164,6 +164,11 @@ func (s *settler) conclude(t *task, o *Outcome) {
 		s.release(t)
 	case o.Err == nil:
 		s.release(t)
+	case s.o.Unordered && t.d.Key != "" && errors.Is(o.Err, ErrConflict):
+		// The handler's own settle is a conflict too, and can't be told from this one.
+		s.reports = append(s.reports, fmt.Errorf("consume: %w; not asked again: if the broker settles a key in order alone, "+
+			"the message will be handled again, and ConsumeOptions.Unordered should be off", o.Err))
+		s.release(t)
 	case o.State == LeaseLost, errors.Is(o.Err, ErrLeaseLost), errors.Is(o.Err, ErrConflict):
 		s.reports = append(s.reports, fmt.Errorf("consume: %w", o.Err))
 		s.release(t)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -357,6 +358,28 @@ func TestConsumeAtMostOnceDrain(t *testing.T) {
 		}
 		if handled != 4 || r.stats() != (memory.Stats{}) || len(r.hooked()) != 6 {
 			t.Errorf("%d handled, left %+v, hook: %v", handled, r.stats(), r.hooked())
+		}
+	})
+}
+
+// Unordered, on a broker that takes the acks of a key in order alone: one that it
+// refuses is not asked again, and the hook hears what follows and which option does it.
+func TestConsumeUnorderedAckRefused(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		r := newRig(t, broker.Entity{Lease: time.Minute})
+		r.publish(1, "k")
+		asked := 0
+		r.rcv.settle = func(_ context.Context, s []broker.Settlement, _ func() error) error {
+			asked++
+			s[0].Outcome = broker.Outcome{Err: broker.Errorf(broker.ErrConflict, nil, "ahead of its key")}
+			return s[0].Outcome.Err
+		}
+		stop := r.consume(func(context.Context, *broker.Delivery) error { return nil }, broker.ConsumeOptions{Unordered: true})
+		synctest.Wait()
+		must(t, stop())
+		said := fmt.Sprint(r.hooked())
+		if asked != 1 || r.reported(broker.ErrConflict) != 1 || !strings.Contains(said, "Unordered") || !strings.Contains(said, "handled again") {
+			t.Errorf("asked %d times, hook: %s", asked, said)
 		}
 	})
 }
