@@ -150,33 +150,45 @@ func entityName(uri string) string {
 // Ensure makes the dead-letter queue, then the queue, or the topic and its
 // subscription. It can be called again after an error.
 func (c *conn) Ensure(ctx context.Context, e broker.Entity) error {
-	s, err := checkEntity(e)
-	if err != nil {
+	if _, err := checkEntity(e); err != nil {
 		return err
 	}
 	if c.admin == nil {
 		return broker.Errorf(broker.ErrUnsupported, errNoAdmin, "ensure %s", e.Topic)
 	}
+	select {
+	case c.unused.turn <- struct{}{}:
+		defer func() { <-c.unused.turn }()
+	case <-ctx.Done():
+		return failure(ctx, context.Cause(ctx), "ensure %s", e.Topic)
+	}
 	if e.DeadLetter != "" {
-		f, err := c.topicFacts(ctx, e.DeadLetter)
-		if err != nil {
-			return failure(ctx, err, "ensure %s: dead-letter entity %s", e.Topic, e.DeadLetter)
-		}
-		if f == nil {
-			// Its messages keep their sessions, and need no more than that.
-			if err := c.ensureQueue(ctx, broker.Entity{Topic: e.DeadLetter, Ordered: e.Ordered}); err != nil {
-				return err
-			}
+		if err := c.ensureLetters(ctx, e); err != nil {
+			return err
 		}
 	}
+	if err := c.ensureEntity(ctx, e, c.duplicates(e)); err != nil {
+		return err
+	}
+	c.unused.add(e)
+	return nil
+}
+
+// ensureEntity is Ensure but for the dead-letter entity. duplicates is whether what is
+// made gets duplicate detection.
+func (c *conn) ensureEntity(ctx context.Context, e broker.Entity, duplicates bool) error {
+	s, err := checkEntity(e)
+	if err != nil {
+		return err
+	}
 	if s.topic == "" {
-		err := c.ensureQueue(ctx, e)
+		err := c.ensureQueue(ctx, e, duplicates)
 		if errors.Is(err, errIsTopic) && onlySends(e) {
-			return c.ensureTopic(ctx, e)
+			return c.ensureTopic(ctx, e, duplicates)
 		}
 		return err
 	}
-	if err := c.ensureTopic(ctx, e); err != nil {
+	if err := c.ensureTopic(ctx, e, duplicates); err != nil {
 		return err
 	}
 	return c.ensureSubscription(ctx, e, s)
@@ -234,7 +246,7 @@ func checkEntity(e broker.Entity) (source, error) {
 // kilobytes is the limit for body and headers that admits such bodies.
 func kilobytes(body int) int64 { return (int64(body) + maxHeaders + 1023) >> 10 }
 
-func (c *conn) ensureQueue(ctx context.Context, e broker.Entity) error {
+func (c *conn) ensureQueue(ctx context.Context, e broker.Entity, duplicates bool) error {
 	find := func() (*facts, error) {
 		f, err := c.topicFacts(ctx, e.Topic)
 		if f != nil && !f.queue {
@@ -242,7 +254,7 @@ func (c *conn) ensureQueue(ctx context.Context, e broker.Entity) error {
 		}
 		return f, err
 	}
-	p := &admin.QueueProperties{UserMetadata: to.Ptr(metadata), RequiresDuplicateDetection: to.Ptr(c.duplicates(e)),
+	p := &admin.QueueProperties{UserMetadata: to.Ptr(metadata), RequiresDuplicateDetection: to.Ptr(duplicates),
 		DuplicateDetectionHistoryTimeWindow: isoWish(e.Window), LockDuration: isoWish(e.Lease)}
 	if c.sessions(e) {
 		p.RequiresSession = to.Ptr(true)
@@ -258,11 +270,14 @@ func (c *conn) ensureQueue(ctx context.Context, e broker.Entity) error {
 	}
 	return c.ensure(ctx, "queue "+e.Topic, find, c.wished(e, true, true), func() error {
 		_, err := c.admin.CreateQueue(ctx, e.Topic, &admin.CreateQueueOptions{Properties: p})
+		if err == nil && duplicates && e.Window == 0 {
+			c.unused.begin(e)
+		}
 		return err
 	})
 }
 
-func (c *conn) ensureTopic(ctx context.Context, e broker.Entity) error {
+func (c *conn) ensureTopic(ctx context.Context, e broker.Entity, duplicates bool) error {
 	find := func() (*facts, error) {
 		f, err := c.topicFacts(ctx, e.Topic)
 		if f != nil && f.queue {
@@ -270,7 +285,7 @@ func (c *conn) ensureTopic(ctx context.Context, e broker.Entity) error {
 		}
 		return f, err
 	}
-	p := &admin.TopicProperties{UserMetadata: to.Ptr(metadata), RequiresDuplicateDetection: to.Ptr(c.duplicates(e)),
+	p := &admin.TopicProperties{UserMetadata: to.Ptr(metadata), RequiresDuplicateDetection: to.Ptr(duplicates),
 		DuplicateDetectionHistoryTimeWindow: isoWish(e.Window)}
 	if c.sessions(e) {
 		p.SupportOrdering = to.Ptr(true)
@@ -280,6 +295,9 @@ func (c *conn) ensureTopic(ctx context.Context, e broker.Entity) error {
 	}
 	return c.ensure(ctx, "topic "+e.Topic, find, c.wished(e, true, false), func() error {
 		_, err := c.admin.CreateTopic(ctx, e.Topic, &admin.CreateTopicOptions{Properties: p})
+		if err == nil && duplicates && e.Window == 0 {
+			c.unused.begin(e)
+		}
 		return err
 	})
 }
@@ -388,6 +406,7 @@ func (c *conn) Delete(ctx context.Context, e broker.Entity) error {
 		if name == "" {
 			continue
 		}
+		c.unused.forget(name)
 		f, err := c.topicFacts(ctx, name)
 		switch {
 		case err != nil || f == nil || f.metadata != metadata:

@@ -32,7 +32,7 @@ func New(client *azservicebus.Client, opts ...Option) (broker.Conn, error) {
 	if o.makes {
 		return nil, broker.Errorf(broker.ErrInvalid, nil, "servicebus: an option for the making of a client, and the client exists already")
 	}
-	return driver.New(&conn{client: client, admin: o.admin, opts: o, closings: newClosings()}), nil
+	return driver.New(&conn{client: client, admin: o.admin, opts: o, closings: newClosings(), unused: newUnused()}), nil
 }
 
 // conn is the driver.Conn.
@@ -42,6 +42,7 @@ type conn struct {
 	opts   options
 	wires  *wires // not nil: the client is ours to close
 
+	unused   *unused
 	closings *closings
 	closed   sync.Once
 }

@@ -143,7 +143,7 @@ func (t *target) connect(o options) (broker.Conn, error) {
 	if err != nil {
 		return nil, broker.Errorf(broker.ErrInvalid, nil, "servicebus://%s: the key or connection string can't be used", t.host) // the cause might show it
 	}
-	return driver.New(&conn{client: client, admin: adm, opts: o, wires: w, closings: newClosings()}), nil
+	return driver.New(&conn{client: client, admin: adm, opts: o, wires: w, closings: newClosings(), unused: newUnused()}), nil
 }
 
 // assemble writes the target as a connection string. Without TLS and a key, any

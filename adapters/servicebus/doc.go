@@ -27,6 +27,15 @@
 // Partitions over 1, is broker.ErrUnsupported. Delete removes what Ensure made,
 // which it marks in the user metadata, and leaves others alone.
 //
+// A dead-letter entity has no duplicate detection: a letter keeps its message's ID, and
+// the second with one ID, as of two subscriptions, would be dropped in silence. So ensure
+// the source first, and the dead-letter queue after it, without a Window; or make that
+// with [WithoutDuplicateDetection]. One that has detection is broker.ErrConflict, with an
+// exception: if this connection made it, without a Window, has opened nothing on it, and
+// it is empty, Ensure deletes it and makes it anew as it was wished, without detection.
+// Nobody else should send to it or change it between those two calls. The Ensure calls of
+// one connection take turns.
+//
 // # URL
 //
 //	servicebus://[KEYNAME:KEY@]HOST[:PORT][?parameter=value...]
@@ -71,7 +80,7 @@
 // list that was sent, onceline-headers carries all of it and counts. Properties of
 // other producers come as headers whatever their type: numbers in decimal, times
 // in RFC 3339. A dead letter has onceline-dead-letter-reason, -source and, by this
-// adapter, -attempts.
+// adapter, -attempts: of the last time, where it was one before.
 //
 // # Limits
 //
@@ -116,7 +125,8 @@
 // took to come, where that is longer). A session with deliveries in hand
 // is kept beside, its order intact. Its lock is renewed while its messages are
 // taken; Extend renews it for all its deliveries. When its link or lock is lost all
-// its deliveries are LeaseLost at once. A session of which nothing is in hand is
+// its deliveries are LeaseLost at once, but for those whose settle is on its way: that
+// may have been taken, and is Unknown. A session of which nothing is in hand is
 // let go half a second after the last call, and 50 ms after one that nothing came of.
 // To get one takes a dozen round trips: the try goes on for as long, for the next
 // Receive to take over, so that calls of any length get there. Open more receivers to

@@ -32,6 +32,9 @@ const (
 	// The properties in which the service keeps why it dead-lettered a message.
 	propertyReason      = "DeadLetterReason"
 	propertyDescription = "DeadLetterErrorDescription"
+
+	// byConsumer begins the description of a letter that this adapter made.
+	byConsumer = "dead-lettered by a consumer of "
 )
 
 // outgoing builds the SDK's messages, one after the other, in one place: the SDK
@@ -193,13 +196,20 @@ func fillRest(d *broker.Message, m *azservicebus.ReceivedMessage, p map[string]a
 }
 
 // fillDead adds what marks a dead letter, whoever made it one: this toolkit's
-// marks where they are, else what the service knows.
+// marks where they are, else what the service knows. Those of an earlier time go.
 func fillDead(d *broker.Message, m *azservicebus.ReceivedMessage, p map[string]any) {
+	if why := m.DeadLetterErrorDescription; why != nil && !strings.HasPrefix(*why, byConsumer) {
+		p = nil // another moved it last, and left the marks that it had
+	}
+	marked := false
 	mark := func(name, fallback string) {
 		if s, ok := p[name].(string); ok {
 			fallback = driver.Unescape(s)
 		}
 		if fallback != "" {
+			if !marked {
+				marked, d.Headers = true, slices.DeleteFunc(d.Headers, isMark)
+			}
 			d.Headers = append(d.Headers, broker.Header{Key: name, Value: fallback})
 		}
 	}
@@ -213,6 +223,10 @@ func fillDead(d *broker.Message, m *azservicebus.ReceivedMessage, p map[string]a
 	mark(driver.HeaderReason, reason)
 	mark(driver.HeaderSource, from)
 	mark(driver.HeaderAttempts, "")
+}
+
+func isMark(h broker.Header) bool {
+	return h.Key == driver.HeaderReason || h.Key == driver.HeaderSource || h.Key == driver.HeaderAttempts
 }
 
 // body is the payload, also that of other clients, which may be in several data

@@ -316,7 +316,7 @@ func (r *receiver) inSession(ctx context.Context, b *inbox, request func(context
 	if at&(sleeping|opening) == 0 && (cancelled(err) || !lostConnection(err)) {
 		return err
 	}
-	if kindOf(err) != broker.ErrLeaseLost {
+	if err == nil || at&opening != 0 || kindOf(err) != broker.ErrLeaseLost {
 		b.cut.Store(true)
 	}
 	b.epoch.End()

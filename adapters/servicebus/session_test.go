@@ -365,3 +365,39 @@ func TestSessionCutUnderAcks(t *testing.T) {
 		}
 	}
 }
+
+// An ack that was taken without an answer is Unknown, also when asked again, however the
+// session ends meanwhile: let go with nothing in hand, or by the end of its lock.
+func TestSessionEndsUnderAck(t *testing.T) {
+	t.Parallel()
+	for name, acked := range map[string]int{"let go": 4, "expired": 3} {
+		t.Run(name, func(t *testing.T) {
+			virtually(t, func(t *testing.T, s *emulator.Server, c broker.Conn) {
+				if err := s.CreateQueue("q", emulator.QueueProperties{RequiresSession: true, LockDuration: 10 * time.Second}); err != nil {
+					t.Fatal(err)
+				}
+				n := &namespace{Server: s}
+				publish(t, publisherOf(t, c, "q"), keyed("a", "k"), keyed("b", "k"), keyed("c", "k"), keyed("d", "k"))
+				r := receiverOf(t, c, "q")
+				var acks []broker.Settlement
+				for _, d := range receiveAll(t, r, 4)[:acked] {
+					acks = append(acks, broker.Settlement{Delivery: &d, Action: broker.Ack})
+				}
+				n.inject(t, fault.Fault{Op: fault.Settle, Kind: fault.LoseResponse, Times: 1})
+				for ask := range 2 {
+					err := r.Settle(t.Context(), acks)
+					states := map[broker.State]int{}
+					for _, a := range acks {
+						states[a.Outcome.State]++
+					}
+					if states[broker.Unknown] != 1 || states[broker.Confirmed] != acked-1 {
+						t.Errorf("ask %d: %v, %v", ask, states, err)
+					}
+				}
+				if k := n.counts(t, "q"); k.Active != 4-acked {
+					t.Errorf("left: %+v", k)
+				}
+			})
+		})
+	}
+}

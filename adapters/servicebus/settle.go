@@ -212,7 +212,7 @@ func (r *receiver) failed(ctx context.Context, as *attempts, op *driver.Op, h *h
 	case ctx.Err() != nil:
 		r.conclude(op, doubtful, broker.ErrUnavailable, context.Cause(ctx))
 	case h.box.session != nil:
-		r.examine(ctx, op, h, doubtful, err)
+		r.examine(ctx, op, h, doubtful, op.Again || a.has(disposing) && a.has(asking), err)
 	default:
 		r.tell(ctx, as, op, h, doubtful)
 	}
@@ -248,7 +248,7 @@ func (r *receiver) send(ctx context.Context, in puller, m *azservicebus.Received
 		return in.AbandonMessage(ctx, m, nil)
 	case broker.DeadLetter:
 		reason := cut(s.Reason, maxReason)
-		description := "dead-lettered by a consumer of " + r.name
+		description := byConsumer + r.name
 		o := &azservicebus.DeadLetterOptions{Reason: &reason, ErrorDescription: &description,
 			PropertiesToModify: map[string]any{driver.HeaderSource: text(r.name)}}
 		if n := s.Delivery.Attempt.Number; n > 0 {
@@ -334,17 +334,21 @@ func (r *receiver) sideways(ctx context.Context) (*azservicebus.Receiver, error)
 // examine finds out what became of a settle in a session whose answer the SDK
 // keeps to itself: it takes the loss of a session for something to be repaired,
 // and would take the session back. Whether the session is still held says a
-// renewal.
-func (r *receiver) examine(ctx context.Context, op *driver.Op, h *held, doubtful bool, why error) {
+// renewal. twice says that it was sent before, without an answer.
+func (r *receiver) examine(ctx context.Context, op *driver.Op, h *held, doubtful, twice bool, why error) {
 	err := r.renew(ctx, h.box)
 	switch {
 	case err == nil || ctx.Err() != nil:
 		r.conclude(op, doubtful, broker.ErrUnavailable, why)
-	case doubtful && !op.Again && h.box.cut.Load():
-		// Link or connection died with the settle on its way, whoever found that out.
-		r.unanswered(op, why)
-	default:
+	case !doubtful:
 		r.lost(op, errSessionLost)
+	case !twice && kindOf(err) == broker.ErrLeaseLost && !h.box.cut.Load():
+		// The link that carried the settle still answers, and says that the lock is
+		// lost: the SDK has kept a refusal to itself.
+		r.lost(op, errSessionLost)
+	default:
+		// Cut, expired or let go: the settle may have been taken before that.
+		r.unanswered(op, errSessionLost)
 	}
 }
 
