@@ -176,15 +176,7 @@ const maxReason = 1024
 func letter(r *kgo.Record, reason, subscription string, attempts int) broker.Message {
 	var m broker.Message
 	decode(&m, r, nil, 1)
-	hs := make(broker.Headers, 0, len(m.Headers)+3)
-	for _, h := range m.Headers {
-		switch h.Key {
-		case driver.HeaderReason, driver.HeaderSource, driver.HeaderAttempts:
-			continue // of an earlier dead-letter topic
-		}
-		hs = append(hs, h)
-	}
-	m.Headers = append(hs,
+	m.Headers = append(driver.Unmarked(m.Headers),
 		broker.Header{Key: driver.HeaderReason, Value: driver.Shorten(reason, maxReason)},
 		broker.Header{Key: driver.HeaderSource, Value: subscription},
 		broker.Header{Key: driver.HeaderAttempts, Value: strconv.Itoa(attempts)})

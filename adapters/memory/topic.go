@@ -229,15 +229,7 @@ func (t *topic) subscribe(s *subscription) {
 // lock, and an earlier letter with its ID is that of another stored message.
 func (t *topic) bury(s *subscription, it *item, reason string, now int64) {
 	m := it.cell.msg
-	headers := make(broker.Headers, 0, len(m.Headers)+3)
-	for _, h := range m.Headers {
-		switch h.Key {
-		case driver.HeaderReason, driver.HeaderSource, driver.HeaderAttempts:
-			// Of an earlier death, when this is a dead-letter topic itself.
-		default:
-			headers = append(headers, h)
-		}
-	}
+	headers := driver.Unmarked(append(make(broker.Headers, 0, len(m.Headers)+3), m.Headers...))
 	if !t.b.broken.deadLetterReason {
 		headers = append(headers, broker.Header{Key: driver.HeaderReason, Value: reason})
 	}

@@ -199,6 +199,9 @@ func userHeaders(h natsgo.Header) broker.Headers {
 	if !fromEnvelope {
 		list = nativeHeaders(h)
 	}
+	if len(h[driver.HeaderReason]) > 0 {
+		list = driver.Unmarked(list)
+	}
 	for _, name := range [...]string{driver.HeaderReason, driver.HeaderSource, driver.HeaderAttempts} {
 		if vs := h[name]; len(vs) > 0 {
 			list = append(list, broker.Header{Key: name, Value: driver.Unescape(vs[0])})

@@ -181,7 +181,7 @@ func userHeaders(h amqp.Table) broker.Headers {
 // queue that gave the message up by itself.
 func appendDeath(list broker.Headers, h amqp.Table) broker.Headers {
 	if v, ok := h[driver.HeaderReason]; ok {
-		list = append(list, broker.Header{Key: driver.HeaderReason, Value: text(v)})
+		list = append(driver.Unmarked(list), broker.Header{Key: driver.HeaderReason, Value: text(v)})
 		for _, name := range [...]string{driver.HeaderSource, driver.HeaderAttempts} {
 			if v, ok := h[name]; ok {
 				list = append(list, broker.Header{Key: name, Value: text(v)})
@@ -198,7 +198,7 @@ func appendDeath(list broker.Headers, h amqp.Table) broker.Headers {
 	if last == nil || isRetryQueue(queue) {
 		return list // it was only waiting
 	}
-	return append(list, broker.Header{Key: driver.HeaderReason, Value: text(last["reason"])},
+	return append(driver.Unmarked(list), broker.Header{Key: driver.HeaderReason, Value: text(last["reason"])},
 		broker.Header{Key: driver.HeaderSource, Value: queue})
 }
 

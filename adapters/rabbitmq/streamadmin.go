@@ -39,6 +39,9 @@ func (c *streamConn) Ensure(ctx context.Context, e broker.Entity) error {
 	if err := checkStream(e.Topic); err != nil {
 		return err
 	}
+	if e.DeadLetter == e.Topic {
+		return broker.Errorf(broker.ErrInvalid, nil, "ensure %s: it would be its own dead-letter topic", e.Topic)
+	}
 	if e.Subscription != "" {
 		stream, _, err := splitStream(e.Subscription)
 		if err != nil {

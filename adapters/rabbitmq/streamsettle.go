@@ -209,15 +209,7 @@ func (r *streamReceiver) deadLetter(ctx context.Context, ops []*driver.Op) (any 
 func streamLetter(e *streamEntry, reason, subscription string) broker.Message {
 	var m broker.Message
 	readMessage(&m, e.raw)
-	hs := make(broker.Headers, 0, len(m.Headers)+3)
-	for _, h := range m.Headers {
-		switch h.Key {
-		case driver.HeaderReason, driver.HeaderSource, driver.HeaderAttempts:
-			continue // of an earlier dead-letter stream
-		}
-		hs = append(hs, h)
-	}
-	m.Headers = append(hs,
+	m.Headers = append(driver.Unmarked(m.Headers),
 		broker.Header{Key: driver.HeaderReason, Value: short(reason)},
 		broker.Header{Key: driver.HeaderSource, Value: subscription},
 		broker.Header{Key: driver.HeaderAttempts, Value: strconv.Itoa(e.gives)})

@@ -208,7 +208,7 @@ func fillDead(d *broker.Message, m *azservicebus.ReceivedMessage, p map[string]a
 		}
 		if fallback != "" {
 			if !marked {
-				marked, d.Headers = true, slices.DeleteFunc(d.Headers, isMark)
+				marked, d.Headers = true, driver.Unmarked(d.Headers)
 			}
 			d.Headers = append(d.Headers, broker.Header{Key: name, Value: fallback})
 		}
@@ -223,10 +223,6 @@ func fillDead(d *broker.Message, m *azservicebus.ReceivedMessage, p map[string]a
 	mark(driver.HeaderReason, reason)
 	mark(driver.HeaderSource, from)
 	mark(driver.HeaderAttempts, "")
-}
-
-func isMark(h broker.Header) bool {
-	return h.Key == driver.HeaderReason || h.Key == driver.HeaderSource || h.Key == driver.HeaderAttempts
 }
 
 // body is the payload, also that of other clients, which may be in several data

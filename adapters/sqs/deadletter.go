@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"sync"
 
@@ -79,8 +78,7 @@ func (s *settling) move(ctx context.Context) {
 		}
 		var m broker.Message
 		fill(&m, h.msg)
-		// Those of an earlier death would be found before this one's.
-		m.Headers = slices.DeleteFunc(m.Headers, func(h broker.Header) bool { return slices.Contains(markNames[:], h.Key) })
+		m.Headers = driver.Unmarked(m.Headers)
 		if m.Time.IsZero() {
 			m.Time = r.c.Now()
 		}

@@ -146,8 +146,9 @@
 // send the message to the dead-letter queue, with all its headers and
 // onceline-dead-letter-reason, -source and -attempts, and delete it then. The
 // copy's dedup ID is the same on each try, and another for each message that the
-// queue has stored, one that was moved back too. If it can't be sent, a DeadLetter
-// leaves the delivery as it was, and a Nack is a plain one, after which the
+// queue has stored, one that was moved back too. If it can't be sent, as when
+// these three take it over the limit of a message's size, a DeadLetter leaves
+// the delivery as it was, and a Nack is a plain one, after which the
 // service's own policy moves the message, as it does one whose last lease ended:
 // when somebody next receives from the queue, and without a reason (SQS-F-34,
 // SQS-F-35). A dead letter that is published again within five minutes needs a

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -28,6 +29,14 @@ const (
 	HeaderSource   = "onceline-dead-letter-source"   // the subscription it comes from
 	HeaderAttempts = "onceline-dead-letter-attempts" // how often it was delivered
 )
+
+// Unmarked takes the marks of an earlier death out of hs, in place: they would be found
+// before those of the next.
+func Unmarked(hs broker.Headers) broker.Headers {
+	return slices.DeleteFunc(hs, func(h broker.Header) bool {
+		return h.Key == HeaderReason || h.Key == HeaderSource || h.Key == HeaderAttempts
+	})
+}
 
 // hashPrefix marks a hashed ID. An ID that begins with it is always hashed, so
 // that no ID can pass for the hash of another.

@@ -17,7 +17,8 @@ import (
 
 // TestExtremeSettlements: a delay that no clock can add is refused and spends no handle,
 // and a reason larger than a message is cut between two letters and keeps none from
-// being dead-lettered.
+// being dead-lettered. A letter has the marks of its last death alone, and no topic is
+// its own dead-letter topic.
 func TestExtremeSettlements(t *testing.T) {
 	t.Parallel()
 	reason := "no" + strings.Repeat("𝄞", 1<<19)
@@ -41,12 +42,17 @@ func TestExtremeSettlements(t *testing.T) {
 				return &ds[0]
 			}
 			source, dead := entity("source"), entity("dead")
+			source.DeadLetter = source.Topic
+			if err := c.Ensure(ctx, source); !errors.Is(err, broker.ErrInvalid) {
+				t.Errorf("its own dead-letter topic: %v", err)
+			}
 			source.DeadLetter = dead.Topic
 			must(c.Ensure(ctx, dead))
 			must(c.Ensure(ctx, source))
 			p, err := c.OpenPublisher(ctx, source.Topic)
 			must(err)
-			_, err = p.Publish(ctx, broker.Message{ID: "m", Key: "k", Body: []byte("body")})
+			_, err = p.Publish(ctx, broker.Message{ID: "m", Key: "k", Body: []byte("body"),
+				Headers: broker.Headers{{Key: driver.HeaderReason, Value: "an earlier death"}}})
 			must(err)
 
 			d := one(source)
