@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -46,7 +47,8 @@ The ID of line n is PREFIX-n. The prefix is new for each run and printed; give i
 --id-prefix to send the same input again without storing it twice, within the
 broker's window. With --json each line is an object as "onceline sub --json" prints
 it: {"id": "1", "key": "k", "body": "text", "headers": [{"key": "a", "value": "b"}]};
-body_base64 and value_base64 hold what is not text.
+body_base64 and value_base64 hold what is not text. A dead letter is sent as a deliberate
+copy, so that the topic it once came from doesn't take it for a duplicate and drop it.
 
 A reader of the receipts that ends early ends it too; --quiet prints fewer of them.
 Order is kept. A message without an answer is tried again with the same ID as long
@@ -174,6 +176,7 @@ func (f *pubFlags) publish(ctx context.Context, p *broker.Batcher, input lines, 
 			if m, err = parseLine(text); err != nil {
 				return fmt.Errorf("pub: line %d: %w", n, err)
 			}
+			m.Copy = copyOf(&m)
 		}
 		if m.Key == "" {
 			m.Key = f.key
@@ -183,6 +186,18 @@ func (f *pubFlags) publish(ctx context.Context, p *broker.Batcher, input lines, 
 		id := m.ID
 		p.Go(bound, m, func(r broker.Receipt) { cancel(); out.add(id, r) })
 	}
+}
+
+// copyOf is the Copy that m is sent with. A dead letter gets another one with each death,
+// and the same one when it is sent again.
+func copyOf(m *broker.Message) string {
+	const mark = broker.ReservedPrefix + "dead-letter-"
+	source := m.Headers.Get(mark + "source")
+	if source == "" && m.Headers.Get(mark+"reason") == "" {
+		return m.Copy
+	}
+	sum := sha256.Sum256([]byte(source + "\x00" + m.Copy))
+	return "resubmit-" + hex.EncodeToString(sum[:8])
 }
 
 func newPrefix() string {

@@ -286,6 +286,12 @@ func TestSubDeadLetters(t *testing.T) {
 	if code != 0 || !strings.Contains(stdout, `"body":"poison"`) || !strings.Contains(stdout, "bad") {
 		t.Errorf("exit %d: %s%s", code, stdout, stderr)
 	}
+	// Sent back within the window it is a new message, and the same one when it is sent back again.
+	for _, want := range []string{`"Stored"`, `"Duplicate"`} {
+		if said, stderr, _ := withInput(t.Context(), strings.NewReader(stdout), "pub", "--url", url, "--topic", "orders", "--json"); !strings.Contains(said, want) {
+			t.Errorf("the dead letter, sent back: %s%s, want %s", said, stderr, want)
+		}
+	}
 	// A clash and a name that can't be are errors of the command line.
 	if _, stderr, code := onceline(t.Context(), append(sub[:7:7], "--ensure", "--lease", "30s", "--wait", "10ms")...); code != report.ExitUsage || !strings.Contains(stderr, "conflict") {
 		t.Errorf("exit %d: %s", code, stderr)
