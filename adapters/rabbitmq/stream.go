@@ -204,19 +204,25 @@ func (c *streamConn) linkFor(ctx context.Context, stream string, h streamHandler
 	return nil, err
 }
 
-// lookUp checks that a stream exists.
+// lookUp checks that a stream exists. One without a leader, as during an election, is
+// waited for.
 func (c *streamConn) lookUp(ctx context.Context, stream string) error {
 	if err := checkStream(stream); err != nil {
 		return err
 	}
-	cur, err := c.ask(ctx, scMetadata, func(b []byte) []byte { return putStr(put32(b, 1), stream) })
-	if err == nil {
-		_, _, err = leader(cur, &streamLink{})
+	var wait streamBackoff
+	for begun := time.Now(); ; {
+		cur, err := c.ask(ctx, scMetadata, func(b []byte) []byte { return putStr(put32(b, 1), stream) })
+		if err == nil {
+			_, _, err = leader(cur, &streamLink{})
+		}
+		if err == nil {
+			return nil
+		}
+		if !errors.Is(err, codeUnavailable) || time.Since(begun) >= renewBound || wait.sleep(ctx) != nil {
+			return broker.Errorf(streamKind(err, broker.ErrUnavailable), err, "stream %s", stream)
+		}
 	}
-	if err != nil {
-		return broker.Errorf(streamKind(err, broker.ErrUnavailable), err, "stream %s", stream)
-	}
-	return nil
 }
 
 // OpenPublisher is driver.Conn's.

@@ -298,3 +298,52 @@ func TestStreamSilentNodeIsPassedOver(t *testing.T) {
 		}
 	})
 }
+
+// A receiver whose first question gets no answer, on a connection that lives, asks again
+// on another.
+func TestStreamReceiverOutlivesALostAnswer(t *testing.T) {
+	t.Parallel()
+	bubbletest.Run(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(context.Background(), 2*renewBound)
+		defer cancel()
+		s := emulator.New()
+		defer s.Close(context.Background())
+		c := dialInMemory(t, s, nil)
+		defer c.Close(context.Background())
+		e := broker.Entity{Topic: "s", Subscription: "s/n"}
+		if err := c.Ensure(ctx, e); err != nil {
+			t.Fatal(err)
+		}
+		publishAll(t, streamPub(t, c, e), streamMessages(0, 1)...)
+		lost := s.Faults().Inject(fault.Fault{Op: fault.Settle, Kind: fault.LoseResponse, Times: 1}, nil)
+		if ds, err := streamRcv(t, c, e).Receive(ctx, 1); len(ds) != 1 || lost.Applied() != 1 {
+			t.Errorf("%d messages after %d lost answers: %v", len(ds), lost.Applied(), err)
+		}
+	})
+}
+
+// A stream that has no leader for a moment, as during an election, is waited for, but
+// not for ever.
+func TestStreamWithoutALeaderIsWaitedFor(t *testing.T) {
+	t.Parallel()
+	bubbletest.Run(t, func(t *testing.T) {
+		ctx := context.Background()
+		s := emulator.New()
+		defer s.Close(ctx)
+		c := dialInMemory(t, s, nil)
+		defer c.Close(ctx)
+		if err := c.Ensure(ctx, broker.Entity{Topic: "s"}); err != nil {
+			t.Fatal(err)
+		}
+		for _, try := range []struct {
+			times int
+			want  error
+		}{{3, nil}, {1000, broker.ErrUnavailable}} {
+			s.Faults().Inject(fault.Fault{Op: fault.Any, API: "Metadata", Kind: fault.Error, Code: int(codeUnavailable), Times: try.times}, nil)
+			begun := time.Now()
+			if _, err := c.OpenPublisher(ctx, "s"); !errors.Is(err, try.want) || time.Since(begun) > renewBound+time.Second {
+				t.Errorf("%d times without a leader: %v after %s", try.times, err, time.Since(begun))
+			}
+		}
+	})
+}
