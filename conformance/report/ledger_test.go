@@ -2,6 +2,7 @@ package report_test
 
 import (
 	"bytes"
+	"io"
 	"strings"
 	"testing"
 
@@ -67,6 +68,21 @@ func TestLedger(t *testing.T) {
 		d := l.Differences[i]
 		if d.Kind != w.kind || d.Claim != w.claim || d.Left.Answer != w.left || len(d.Right) != 1 || d.Right[0].Answer != w.right || d.Holds != w.holds || d.Why != w.why {
 			t.Errorf("difference %d: %+v, want %+v", i, d, w)
+		}
+	}
+}
+
+// A run against one broker has no pair, and shows where it differs from its documentation.
+func TestLedgerOfOneBroker(t *testing.T) {
+	r := parted()
+	r.Targets = r.Targets[1:2]
+	for name, write := range map[string]func(io.Writer, *report.Report) error{"page": report.WriteHTML, "ledger": report.WriteLedger} {
+		var b strings.Builder
+		if err := write(&b, r); err != nil {
+			t.Fatal(err)
+		}
+		if !strings.Contains(b.String(), "Documentation and measurement") || !strings.Contains(b.String(), "the measurement, for b 3.1") || strings.Contains(b.String(), "Compared") {
+			t.Errorf("%s: %.2000s", name, &b)
 		}
 	}
 }

@@ -22,10 +22,10 @@ type ledgerSide struct {
 	Anchor string
 }
 
-// ledger returns nil if nothing was compared.
+// ledger returns nil if there is nothing to show.
 func (v *view) ledger() *ledgerView {
 	l := NewLedger(v.Report)
-	if len(l.Pairs) == 0 {
+	if len(l.sections()) == 0 {
 		return nil
 	}
 	anchors := map[*Finding]string{}
@@ -35,7 +35,7 @@ func (v *view) ledger() *ledgerView {
 		}
 	}
 	out := &ledgerView{Pairs: l.Pairs}
-	for _, s := range ledgerSections {
+	for _, s := range l.sections() {
 		section := ledgerSection{Title: s.title, Lead: s.lead, Left: s.left, Right: s.right}
 		for _, d := range l.Differences {
 			if d.Kind == s.kind {

@@ -8,13 +8,16 @@ import (
 	"strings"
 )
 
-// ledgerSections are the kinds of difference in the order in which a reader is
-// told of them.
-var ledgerSections = []struct {
+// ledgerKind is how a kind of difference is headed.
+type ledgerKind struct {
 	kind        DifferenceKind
 	title, lead string
 	left, right string
-}{
+}
+
+// ledgerSections are the kinds of difference in the order in which a reader is
+// told of them.
+var ledgerSections = []ledgerKind{
 	{EmulatorAndBroker, "Emulator and real broker",
 		"Where the emulator in this program answers otherwise than the vendor's own server. The real broker is right, for the release that was asked.",
 		"emulator", "real broker"},
@@ -27,6 +30,14 @@ var ledgerSections = []struct {
 	{WordsAndBroker, "Documentation and measurement",
 		"Where the vendor's own server, through the adapter, answers otherwise than the vendor's words say. Often the adapter adds what is missing; the reason says which.",
 		"documented", "measured"},
+}
+
+// sections are those that a ledger shows. Where no two targets were compared, as in a run
+// against one URL, a vendor's words can still differ from its broker.
+func (l Ledger) sections() []ledgerKind {
+	return slices.DeleteFunc(slices.Clone(ledgerSections), func(s ledgerKind) bool {
+		return len(l.Pairs) == 0 && (s.kind != WordsAndBroker || len(l.Differences) == 0)
+	})
 }
 
 // WriteLedger writes the ledger of r as Markdown: whom the emulators were compared
@@ -43,17 +54,16 @@ func WriteLedger(w io.Writer, r *Report) error {
 // ledger writes the sections below a heading of that level.
 func (m *markdown) ledger(r *Report, level string) {
 	l := NewLedger(r)
-	if len(l.Pairs) == 0 {
-		return
-	}
-	m.line("%s Compared\n", level)
 	var rows [][]string
 	for _, p := range l.Pairs {
 		rows = append(rows, []string{mdCode(p.Embedded.Name), mdCode(p.Other.Name), mdText(p.Other.releases()), mdText(p.Other.place()),
 			fmt.Sprintf("%d of %d", p.Equal, p.Compared), fmt.Sprint(p.Only)})
 	}
-	m.table([]string{"embedded", "compared with", "versions", "runs as", "same answer", "answered by one alone"}, rows)
-	for _, s := range ledgerSections {
+	if len(rows) > 0 {
+		m.line("%s Compared\n", level)
+		m.table([]string{"embedded", "compared with", "versions", "runs as", "same answer", "answered by one alone"}, rows)
+	}
+	for _, s := range l.sections() {
 		ds := slices.DeleteFunc(slices.Clone(l.Differences), func(d Difference) bool { return d.Kind != s.kind })
 		m.line("%s %s\n", level, s.title)
 		m.line("%s\n", s.lead)
