@@ -140,7 +140,7 @@ func Cloud(raw string, say func(line string)) (conformance.Target, error) {
 	t := r.Target
 	t.Like = strings.TrimSuffix(base.Name, "-url")
 	t.Name = t.Like + "-cloud"
-	t.Kind, t.Real = report.KindCloud, true
+	t.Kind, t.Real, t.Stores = report.KindCloud, true, base.Stores
 	t.StartWithin, t.EndWithin = cloudStart, cloudEnd
 	if say == nil {
 		say = func(string) {}
@@ -176,6 +176,7 @@ type cloudRun struct {
 	raw, prefix string
 	entity      func(name string) broker.Entity // nil for the suite's default
 	say         func(string)
+	listed      bool // the service lists what it has
 
 	mu    sync.Mutex
 	names []broker.Entity // given to probes
@@ -189,6 +190,7 @@ func (r *cloudRun) start(ctx context.Context, product string) (*conformance.Inst
 		return nil, err
 	}
 	if s := sweeperOf(c); s != nil {
+		r.listed = true
 		if _, err := s.list(ctx, r.prefix); err != nil {
 			return nil, errors.Join(fmt.Errorf("list what is called %s…, which the cleanup needs: %w", r.prefix, err), c.Close(ctx))
 		}

@@ -263,7 +263,7 @@ func TestCloudLeftBehind(t *testing.T) {
 	}
 }
 
-// TestCloudWhole asks all claims in real time, but for SQS's window of five minutes,
+// TestCloudWhole asks all claims in real time, SQS's window of five minutes too,
 // and holds the number of requests to what Bill says: a third of it, for a service
 // is slower than a model.
 func TestCloudWhole(t *testing.T) {
@@ -271,6 +271,7 @@ func TestCloudWhole(t *testing.T) {
 	if os.Getenv("ONCELINE_LOCAL") != "1" {
 		t.Skip("takes minutes: needs ONCELINE_LOCAL=1")
 	}
+	needNoFault := map[boundary.Claim]bool{boundary.PublishDedupWindow: true, boundary.EffectInboxCrashAfterEffect: true}
 	var claims []string
 	for _, c := range conformance.Claims() {
 		if c.ID != boundary.PublishDedupWindow {
@@ -283,10 +284,10 @@ func TestCloudWhole(t *testing.T) {
 			m := start(t)
 			requests := new(counter)
 			m.model.Trace(requests.line)
-			r := asClient(t, cloudTask{URL: m.url, Claims: claims}, m.env)
+			r := asClient(t, cloudTask{URL: m.url}, m.env)
 			for _, f := range r.Target.Findings {
 				t.Logf("%-32s %-14s %-14q %5.1f s  %s", f.Claim, f.Verdict, f.Observed, f.Seconds, f.Reason)
-				if f.Verdict.Fails() {
+				if f.Verdict.Fails() || f.Verdict == report.NotVerifiable && needNoFault[boundary.Claim(f.Claim)] {
 					t.Errorf("%s: %s %q: %s", f.Claim, f.Verdict, f.Observed, f.Reason)
 				}
 			}
@@ -325,6 +326,9 @@ func TestCloudTimes(t *testing.T) {
 		}
 		if got.Name != want.name || got.Window != want.window || got.ProbeWithin < want.atLeast || !got.Real || got.Kind != report.KindCloud {
 			t.Errorf("%s: %s, window %s, within %s, %s", raw, got.Name, got.Window, got.ProbeWithin, got.Kind)
+		}
+		if len(got.Stores) == 0 {
+			t.Errorf("%s: no store of effects", raw)
 		}
 		if _, ok := Boundaries()[got.Like]; !ok {
 			t.Errorf("%s: it is like %q, which is no embedded target", raw, got.Like)

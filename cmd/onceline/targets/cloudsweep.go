@@ -37,8 +37,12 @@ func (r *cloudRun) sweep(ctx context.Context) error {
 	if deleted > 0 {
 		r.say(fmt.Sprintf("the cleanup deleted %d that the probes had left", deleted))
 	}
-	if err == nil {
+	switch {
+	case err == nil && r.listed:
 		r.say("nothing called " + r.prefix + "… is left")
+		return nil
+	case err == nil:
+		r.say("the probes' entities are deleted; nobody has listed what else is called " + r.prefix + "…, such as RabbitMQ's retry queues, which expire")
 		return nil
 	}
 	err = fmt.Errorf("LEFT BEHIND, to be deleted by hand: %s: %w", strings.Join(left, ", "), err)
