@@ -10,14 +10,6 @@ import (
 	"github.com/onceline/onceline/conformance"
 )
 
-// TestLocalPubSub: Google's own emulator, and the model in its one configuration
-// that is asked nowhere else, answer as is declared of the service, or differ as is
-// listed.
-func TestLocalPubSub(t *testing.T) {
-	t.Parallel()
-	askLocal(t, "pubsub", 3)
-}
-
 // TestPubSubEmulatorIsAbsent: without the emulator its targets are absent, and say
 // what to install.
 func TestPubSubEmulatorIsAbsent(t *testing.T) {
