@@ -275,6 +275,11 @@ func probeReplicated(ctx context.Context, b *Bench) error {
 	if err != nil {
 		return err
 	}
+	// A receiver that goes down with its node may keep its turn for long (RMS-F-19), and
+	// what waits for it would seem to be on that node alone.
+	if err := e.rcv.Close(ctx); err != nil {
+		return fmt.Errorf("close the receiver: %w", err)
+	}
 	ms := b.Messages(50)
 	if _, err := b.MustPublish(ctx, e.pub, ms...); err != nil {
 		return err

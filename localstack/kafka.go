@@ -85,7 +85,8 @@ func KafkaTopics(partitions int32, names ...string) KafkaOption {
 }
 
 // KafkaUser makes the brokers ask for this user and password by SASL, with the
-// mechanism SCRAM-SHA-256. By default they ask for nothing.
+// mechanism SCRAM-SHA-256. By default they ask for nothing. Of Kafka itself see
+// [StartKafkaServer].
 func KafkaUser(user, password string) KafkaOption {
 	return func(c *kafkaConfig) { c.User, c.Password = user, password }
 }

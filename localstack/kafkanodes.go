@@ -25,7 +25,7 @@ type kafkaServer struct {
 
 	mu    sync.Mutex
 	nodes []*serverProcess
-	ports []int // of each node: for clients, for the others, for controllers
+	ports []int // of each node: for clients, for those with a password, for the others, for controllers
 }
 
 func (b *kafkaServer) node(n int) *serverProcess {
@@ -43,6 +43,7 @@ func (b *kafkaServer) running() []*serverProcess {
 // Each node's ports, by their place.
 const (
 	kafkaClientPort = iota
+	kafkaGuardedPort
 	kafkaInnerPort
 	kafkaControllerPort
 	kafkaPorts
@@ -188,14 +189,21 @@ func (b *kafkaServer) properties(n int, data string) []byte {
 		voters = append(voters, fmt.Sprintf("%d@%s", v, loopback(b.reached(v, kafkaControllerPort))))
 	}
 	client, inner := loopback(b.port(n, kafkaClientPort)), loopback(b.port(n, kafkaInnerPort))
+	var guarded, login string
+	if c := b.config.kafka; c.User != "" {
+		guarded = ",GUARDED://" + loopback(b.port(n, kafkaGuardedPort))
+		login = fmt.Sprintf("listener.name.guarded.sasl.enabled.mechanisms=PLAIN\nlistener.name.guarded.plain.sasl.jaas.config="+
+			"org.apache.kafka.common.security.plain.PlainLoginModule required user_%s=%q;", c.User, c.Password)
+	}
 	lines := []string{
 		"process.roles=broker,controller",
 		fmt.Sprint("node.id=", n),
 		"controller.quorum.voters=" + strings.Join(voters, ","),
-		fmt.Sprintf("listeners=CLIENT://%s,INNER://%s,CONTROLLER://%s", client, inner, loopback(b.port(n, kafkaControllerPort))),
+		fmt.Sprintf("listeners=CLIENT://%s,INNER://%s,CONTROLLER://%s", client, inner, loopback(b.port(n, kafkaControllerPort))) + guarded,
 		fmt.Sprintf("advertised.listeners=CLIENT://%s,INNER://%s,CONTROLLER://%s", b.config.kafka.Advertise[n],
-			loopback(b.reached(n, kafkaInnerPort)), loopback(b.reached(n, kafkaControllerPort))),
-		"listener.security.protocol.map=CLIENT:PLAINTEXT,INNER:PLAINTEXT,CONTROLLER:PLAINTEXT",
+			loopback(b.reached(n, kafkaInnerPort)), loopback(b.reached(n, kafkaControllerPort))) + guarded,
+		"listener.security.protocol.map=CLIENT:PLAINTEXT,GUARDED:SASL_PLAINTEXT,INNER:PLAINTEXT,CONTROLLER:PLAINTEXT",
+		login,
 		"inter.broker.listener.name=INNER",
 		"controller.listener.names=CONTROLLER",
 		"log.dirs=" + data,

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"strings"
+	"unicode"
 )
 
 //go:embed kafka/pom.xml
@@ -108,7 +109,8 @@ type KafkaServer struct {
 // and share groups have as many replicas as there are nodes, at most 3. All other
 // configs are Kafka's, unless [KafkaConfig] sets them.
 //
-// [KafkaSyncWrites] sets log.flush.interval.messages to 1. [KafkaUser] is refused.
+// [KafkaSyncWrites] sets log.flush.interval.messages to 1. [KafkaUser] gives each node one
+// more listener, which asks for that user by SASL/PLAIN: see [KafkaServer.GuardedAddress].
 //
 // Kill sends SIGKILL to all nodes at once; what Kafka promised to keep it then has
 // from the operating system's cache. The brokers talk to each other on listeners of
@@ -123,8 +125,8 @@ func StartKafkaServer(ctx context.Context, options ...KafkaServerOption) (*Kafka
 	switch {
 	case c.kafka.Brokers < 1:
 		return nil, fmt.Errorf("localstack: kafka: %d brokers, must be at least 1", c.kafka.Brokers)
-	case c.kafka.User != "":
-		return nil, errors.New("localstack: kafka: a real server is run without users")
+	case strings.ContainsFunc(c.kafka.User+c.kafka.Password, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) || r > unicode.MaxASCII }):
+		return nil, errors.New("localstack: kafka: the user and password of a real server are letters and digits of ASCII")
 	}
 	configs := kafkaServerDefaults(c.kafka.Brokers)
 	maps.Copy(configs, c.kafka.Configs)
@@ -168,6 +170,10 @@ func StartKafkaServer(ctx context.Context, options ...KafkaServerOption) (*Kafka
 	}
 	return &KafkaServer{e, b}, nil
 }
+
+// GuardedAddress returns host and port of the first node's listener that asks for the
+// [KafkaUser]; without one nobody listens there. No faults strike what goes by it.
+func (k *KafkaServer) GuardedAddress() string { return loopback(k.backend.port(0, kafkaGuardedPort)) }
 
 // Pids returns the process IDs of the nodes, 0 for one that does not run.
 func (k *KafkaServer) Pids() []int { return pids(k.backend.running()) }

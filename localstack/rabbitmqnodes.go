@@ -19,11 +19,11 @@ import (
 // rabbitServer is the backend: the nodes of a real RabbitMQ cluster, and the port
 // mapper by which they find each other.
 type rabbitServer struct {
-	config        rabbitServerConfig
-	program, epmd string
-	fronts        []int // the proxies' ports
-	version       string
-	dir           string
+	config   rabbitServerConfig
+	programs rabbitPrograms
+	fronts   []int // the proxies' ports
+	version  string
+	dir      string
 
 	mesh   *mesh  // between the nodes; nil without Partitionable
 	lookup *proxy // of the mapper then
@@ -129,7 +129,7 @@ func (b *rabbitServer) startMapper() error {
 		return err
 	}
 	p, err := serverCommand{
-		name: "epmd", path: b.epmd, log: filepath.Join(b.dir, "epmd.log"), dir: b.dir,
+		name: "epmd", path: b.programs.epmd, log: filepath.Join(b.dir, "epmd.log"), dir: b.dir,
 		args: []string{"-port", fmt.Sprint(ports[0]), "-address", "127.0.0.1"},
 	}.run()
 	if err != nil {
@@ -183,7 +183,7 @@ func (b *rabbitServer) startNode(n int) error {
 	}
 	b.config.progress("RabbitMQ: starting node %d", n)
 	p, err := serverCommand{
-		name: fmt.Sprintf("rabbitmq node %d", n), path: b.program, dir: home, log: filepath.Join(home, "server.log"), yields: true,
+		name: fmt.Sprintf("rabbitmq node %d", n), path: b.programs.server, dir: home, log: filepath.Join(home, "server.log"), yields: true,
 		env: append(slices.Concat(b.environment(), b.preloading(home)),
 			"RUNNING_UNDER_SYSTEMD=true", // the node itself gets our signals
 			"NOTIFY_SOCKET=",
@@ -216,6 +216,7 @@ func (b *rabbitServer) startNode(n int) error {
 func (b *rabbitServer) environment() []string {
 	return []string{
 		"HOME=" + b.dir, // of all nodes, for they share the cookie there
+		"PATH=" + filepath.Dir(b.programs.erl) + string(filepath.ListSeparator) + os.Getenv("PATH"),
 		"ERL_EPMD_ADDRESS=127.0.0.1",
 		fmt.Sprint("ERL_EPMD_PORT=", b.mapperPort()),
 	}
@@ -256,11 +257,13 @@ func (b *rabbitServer) conf(n int) string {
 	return strings.Join(lines, "")
 }
 
+// advanced is what rabbitmq.conf has no words for.
 func (b *rabbitServer) advanced() string {
-	if b.config.tick <= 0 {
-		return "[].\n"
+	entries := "{stream_sac_disconnected_timeout, 3000}" // a minute by default (RMS-F-19)
+	if b.config.tick > 0 {
+		entries += fmt.Sprintf(", {channel_tick_interval, %d}", b.config.tick.Milliseconds())
 	}
-	return fmt.Sprintf("[{rabbit, [{channel_tick_interval, %d}]}].\n", b.config.tick.Milliseconds())
+	return "[{rabbit, [" + entries + "]}].\n"
 }
 
 // stop stops all nodes side by side, and then the mapper.

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Replication returns who holds a quorum queue or a stream of the virtual host "/";
+// Replication returns who holds a queue or a stream of the virtual host "/";
 // InSync counts the nodes on which its replicas run, whether or not they have caught
 // up. It is an error that nobody leads it. The nodes are asked in their own language,
 // which takes half a second.
@@ -33,9 +33,11 @@ func (r *RabbitMQServer) Replication(ctx context.Context, queue string) (Replica
 }
 
 // rabbitReplication is what a node is asked. In rabbit_amqqueue:info, leader and
-// online are items of both kinds of queue.
+// online are items of quorum queues and streams; a classic queue is one process.
 const rabbitReplication = `{ok, Q} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"/">>, queue, %s)), ` +
-	`[{leader, L}, {online, O}] = rabbit_amqqueue:info(Q, [leader, online]), io_lib:format("~s ~b", [L, length(O)])`
+	`[{leader, L}, {online, O}] = case amqqueue:get_type(Q) of rabbit_classic_queue -> P = amqqueue:get_pid(Q), ` +
+	`[{leader, node(P)}, {online, [P || rpc:call(node(P), erlang, is_process_alive, [P]) =:= true]}]; ` +
+	`_ -> rabbit_amqqueue:info(Q, [leader, online]) end, io_lib:format("~s ~b", [L, length(O)])`
 
 // erlangString writes a string as a binary of Erlang.
 func erlangString(s string) string {
@@ -71,10 +73,6 @@ halt().`
 func (b *rabbitServer) eval(ctx context.Context, expression string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
-	erl, err := exec.LookPath("erl")
-	if err != nil {
-		return "", err
-	}
 	args := []string{"-noinput", "-hidden", "-boot", "no_dot_erlang", "-sname", rabbitNodePrefix + "asks" + rabbitNodeHost,
 		"-kernel", "inet_dist_use_interface", "{127,0,0,1}", "-eval", rabbitEval, "-extra", expression}
 	for n, p := range b.running() {
@@ -82,12 +80,12 @@ func (b *rabbitServer) eval(ctx context.Context, expression string) (string, err
 			args = append(args, rabbitNode(n))
 		}
 	}
-	cmd := exec.CommandContext(ctx, erl, args...)
+	cmd := exec.CommandContext(ctx, b.programs.erl, args...)
 	cmd.Dir = b.dir
 	cmd.Env = append(cmd.Environ(), b.environment()...)
 	var said, complained strings.Builder
 	cmd.Stdout, cmd.Stderr = &said, &complained
-	err = cmd.Run()
+	err := cmd.Run()
 	if answer := strings.TrimSpace(said.String()); err == nil && answer != "" {
 		return answer, nil
 	}

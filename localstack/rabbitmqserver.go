@@ -8,12 +8,14 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"time"
 )
 
 // rabbitServerConfig is what a real RabbitMQ is started with.
 type rabbitServerConfig struct {
 	serverConfig
+	release string
 	nodes   int
 	conf    map[string]string
 	tick    time.Duration
@@ -30,8 +32,17 @@ type rabbitServerOption func(*rabbitServerConfig)
 
 func (o rabbitServerOption) rabbitServer(c *rabbitServerConfig) { o(c) }
 
+// RabbitMQRelease runs that release, such as "4.2.5", in place of the one that is
+// installed. At the first time micromamba, mamba or conda brings it from conda-forge
+// into the cache directory, 330 MB with its Erlang; without one of them the start
+// returns an error that is [ErrNotInstalled].
+func RabbitMQRelease(release string) RabbitMQServerOption {
+	return rabbitServerOption(func(c *rabbitServerConfig) { c.release = release })
+}
+
 // RabbitMQNodes sets the number of nodes of the cluster; the default is 1. A
-// cluster pauses its minorities (cluster_partition_handling).
+// cluster pauses its minorities (cluster_partition_handling), and a stream's active
+// consumer whose node is out of reach loses its turn after 3 s instead of 60.
 func RabbitMQNodes(n int) RabbitMQServerOption {
 	return rabbitServerOption(func(c *rabbitServerConfig) { c.nodes = n })
 }
@@ -63,8 +74,9 @@ type RabbitMQServer struct {
 // StartRabbitMQServer runs the RabbitMQ that is installed on this machine, by
 // default one node, in child processes, and returns when it is ready for clients.
 // It takes the server that the variable ONCELINE_RABBITMQ_SERVER names, that of the
-// distribution's package, or that on PATH; where there is none it returns an error
-// that is [ErrNotInstalled]. Nothing of an installed service is touched: names,
+// distribution's package, or that on PATH, with the Erlang beside it or on PATH; where
+// there is none it returns an error that is [ErrNotInstalled]. [RabbitMQRelease] chooses
+// another. Nothing of an installed service is touched: names,
 // ports and folders are its own. A node takes 140 MB of memory and some 5 s to start;
 // half of that once the cache directory has a list of its modules.
 //
@@ -87,7 +99,7 @@ func StartRabbitMQServer(ctx context.Context, options ...RabbitMQServerOption) (
 	}
 	b := &rabbitServer{config: c, nodes: make([]*serverProcess, c.nodes)}
 	var err error
-	if b.program, b.epmd, err = findRabbitMQ(); err != nil {
+	if b.programs, err = c.find(ctx); err != nil {
 		return nil, err
 	}
 	e := &emulator{name: RabbitMQName, real: true, backend: b, checkAPI: checkRabbitAPI}
@@ -116,33 +128,37 @@ func StartRabbitMQServer(ctx context.Context, options ...RabbitMQServerOption) (
 	return &RabbitMQServer{e, b}, nil
 }
 
-// findRabbitMQ returns the paths of the server and of Erlang's port mapper.
-func findRabbitMQ() (server, epmd string, err error) {
-	needs := func(what string) error {
-		return fmt.Errorf("%w: there is no %s: install RabbitMQ, on Debian the package rabbitmq-server, or set ONCELINE_RABBITMQ_SERVER", ErrNotInstalled, what)
-	}
-	if server = os.Getenv("ONCELINE_RABBITMQ_SERVER"); server != "" {
-		if _, err := exec.LookPath(server); err != nil {
-			return "", "", needs(server)
-		}
-	} else {
-		// What Debian puts on PATH changes to the service's user first.
-		for _, at := range []string{"/usr/lib/rabbitmq/bin/rabbitmq-server", "rabbitmq-server"} {
-			if server, err = exec.LookPath(at); err == nil {
-				break
+// rabbitPrograms are the paths of a server and of the Erlang that runs it.
+type rabbitPrograms struct{ server, erl, epmd string }
+
+// find looks for the programs. An Erlang beside the server is that server's own.
+func (c *rabbitServerConfig) find(ctx context.Context) (p rabbitPrograms, err error) {
+	first := func(places ...string) string {
+		for _, at := range places {
+			if path, missing := exec.LookPath(at); missing == nil {
+				return path
 			}
 		}
-		if err != nil {
-			return "", "", needs("rabbitmq-server")
+		if err == nil {
+			err = fmt.Errorf("%w: there is no %s: install RabbitMQ, on Debian the package rabbitmq-server, or set ONCELINE_RABBITMQ_SERVER", ErrNotInstalled, places[len(places)-1])
 		}
+		return ""
 	}
-	if _, err = exec.LookPath("erl"); err != nil {
-		return "", "", needs("erl on PATH")
+	switch named := os.Getenv("ONCELINE_RABBITMQ_SERVER"); {
+	case c.release != "":
+		bin, err := c.conda(ctx, "rabbitmq-server", c.release)
+		if err != nil {
+			return p, err
+		}
+		p.server = first(filepath.Join(bin, "rabbitmq-server"))
+	case named != "":
+		p.server = first(named)
+	default: // what Debian puts on PATH changes to the service's user first
+		p.server = first("/usr/lib/rabbitmq/bin/rabbitmq-server", "rabbitmq-server")
 	}
-	if epmd, err = exec.LookPath("epmd"); err != nil {
-		return "", "", needs("epmd on PATH")
-	}
-	return server, epmd, nil
+	beside := filepath.Dir(p.server)
+	p.erl, p.epmd = first(filepath.Join(beside, "erl"), "erl"), first(filepath.Join(beside, "epmd"), "epmd")
+	return p, err
 }
 
 // Pids returns the process IDs of the nodes, 0 for one that does not run.

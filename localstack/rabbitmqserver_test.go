@@ -3,6 +3,8 @@ package localstack_test
 import (
 	"context"
 	"errors"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -131,6 +133,25 @@ func TestRabbitMQServer(t *testing.T) {
 	gone(t, pids[0])
 	if err := e.Restart(t.Context()); !errors.Is(err, localstack.ErrClosed) {
 		t.Errorf("restart after close: %v", err)
+	}
+}
+
+// A release that can't be had is not installed, says why, and leaves nothing that a later
+// start would take for it.
+func TestRabbitMQReleaseIsAbsent(t *testing.T) {
+	path, cache := t.TempDir(), t.TempDir()
+	t.Setenv("PATH", path)
+	for _, want := range []string{"no micromamba", "nothing provides it", "nothing provides it"} {
+		_, err := localstack.StartRabbitMQServer(t.Context(), localstack.RabbitMQRelease("4.2.5"), localstack.CacheDir(cache))
+		if !errors.Is(err, localstack.ErrNotInstalled) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v, want %q", err, want)
+		}
+		if left, _ := filepath.Glob(filepath.Join(cache, "conda", "*")); len(left) > 0 {
+			t.Errorf("left: %v", left)
+		}
+		if err := os.WriteFile(filepath.Join(path, "mamba"), []byte("#!/bin/sh\necho nothing provides it; exit 1\n"), 0o700); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 

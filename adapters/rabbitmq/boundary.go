@@ -6,8 +6,8 @@ import (
 	"github.com/onceline/onceline/broker/boundary"
 )
 
-// What is declared of 4.x is from its source and documentation; of 3.x, what the
-// suite measured on 3.10.8.
+// What is declared of 4.3 is from its source and documentation; of earlier releases,
+// what the suite measured on 4.2.5 and 3.10.8.
 
 // BoundaryQuorum is where the guarantees of quorum queues end, behind this
 // adapter.
@@ -16,7 +16,7 @@ func BoundaryQuorum() boundary.Boundary {
 	maps.Copy(entries, map[boundary.Claim]boundary.Entry{
 		boundary.PublishAckDurable: {
 			Declared: boundary.Kept, Documented: boundary.Kept, Sources: []string{"RMQ-F-03", "RMQ-F-42"},
-			Note: "A confirm means that a majority of the queue's nodes has written the message, for every queue that the exchange routed it to. 3.10 loses what a queue confirmed that was declared a moment before all of its nodes were killed; of 4.x that wasn't measured.",
+			Note: "A confirm means that a majority of the queue's nodes has written the message, for every queue that the exchange routed it to. That holds once the queue is older than a second or so: a node writes down with a delay which log belongs to a new queue, and where all of its nodes are killed before, the queue is back with nothing in it and takes nothing (measured on 3.10.8 and 4.2.5). Ensure well before the first publish.",
 		},
 		boundary.DeliverRedeliverExpiry: {
 			Declared: boundary.AfterLease, Documented: boundary.AfterLease, Sources: []string{"RMQ-F-13"},
@@ -44,7 +44,7 @@ func BoundaryQuorum() boundary.Boundary {
 	maps.Copy(entries, delivery())
 	quorumDelivery(entries)
 	return boundary.Boundary{Broker: "rabbitmq", Of: "RabbitMQ 4.3 by its source and documentation, " + quorumOf, Entries: entries, Limits: limitsQuorum(),
-		Earlier: []boundary.Earlier{quorum3()}}
+		Earlier: []boundary.Earlier{quorum42(), quorum3()}}
 }
 
 // BoundaryClassic is where the guarantees of classic queues end, behind this

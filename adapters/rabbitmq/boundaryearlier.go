@@ -12,22 +12,13 @@ const (
 	classicOf = "durable classic queue declared by Ensure, exchange with one queue, AMQP 0-9-1"
 )
 
-// quorum3 is what is otherwise of quorum queues before 4.0. The answers are those of
-// 4.3; what they cost differs.
-func quorum3() boundary.Earlier {
+// quorum42 is what is otherwise of quorum queues before 4.3, when a reject was a nack,
+// and each return a failed delivery.
+func quorum42() boundary.Earlier {
 	return boundary.Earlier{
-		Before: "4.0",
-		Of:     "RabbitMQ 3.10.8 as measured, " + quorumOf,
-		Limits: limits3(),
+		Before: "4.3",
+		Of:     "RabbitMQ 4.2.5 as measured, " + quorumOf,
 		Entries: map[boundary.Claim]boundary.Entry{
-			boundary.PublishAckDurable: {
-				Declared: boundary.Kept, Documented: boundary.Kept, Sources: []string{"RMQ-F-03", "RMQ-F-42"},
-				Note: "Once the queue is older than a second or so: a node writes down with a delay which log belongs to a new queue, and where all of its nodes are killed before, the queue is back with nothing in it and takes nothing, whatever was confirmed. Ensure well before the first publish.",
-			},
-			boundary.DeliverRedeliverExpiry: {
-				Declared: boundary.AfterLease, Documented: boundary.AfterLease, Sources: []string{"RMQ-F-13"},
-				Note: "By the node's consumer timeout, 30 minutes by default. Before 3.12 it is one for all queues. A channel looks once a minute by default, and is closed for one late message with all that it holds. A lease can't be extended.",
-			},
 			boundary.DeliverAttempt: {
 				Declared: boundary.Exact, Documented: boundary.Exact, Sources: []string{"RMQ-F-15", "RMQ-F-16"},
 				Note: "Each return counts, also of what a cancelled Receive gave back.",
@@ -37,8 +28,23 @@ func quorum3() boundary.Earlier {
 				Note: "It costs the message an attempt.",
 			},
 			boundary.DeliverRedeliverNack: {
-				Declared: boundary.Behind, Sources: []string{"RMQ-F-40"},
-				Note: "Before 4.0 a queue has no delivery limit unless it was declared with one (Entity.MaxDeliveries): what is given back goes to its end. With a limit it comes before all others.",
+				Declared: boundary.Behind, Sources: []string{"RMQ-F-14", "RMQ-F-40"},
+				Note: "Ensure declares a queue without a delivery limit, unless Entity.MaxDeliveries or Ordered is wished for: before 4.3 what is given back goes to its end then. With a limit it comes before all others.",
+			},
+		},
+	}
+}
+
+// quorum3 is what is otherwise, beyond that, before 4.0.
+func quorum3() boundary.Earlier {
+	return boundary.Earlier{
+		Before: "4.0",
+		Of:     "RabbitMQ 3.10.8 as measured, " + quorumOf,
+		Limits: limits3(),
+		Entries: map[boundary.Claim]boundary.Entry{
+			boundary.DeliverRedeliverExpiry: {
+				Declared: boundary.AfterLease, Documented: boundary.AfterLease, Sources: []string{"RMQ-F-13"},
+				Note: "By the node's consumer timeout, 30 minutes by default. Before 3.12 it is one for all queues. A channel looks once a minute by default, and is closed for one late message with all that it holds. A lease can't be extended.",
 			},
 		},
 	}
@@ -49,7 +55,7 @@ func quorum3() boundary.Earlier {
 func classic42() boundary.Earlier {
 	e := boundary.Earlier{
 		Before: "4.3",
-		Of:     "RabbitMQ 4.2 by its source and documentation, " + classicOf,
+		Of:     "RabbitMQ 4.2.5 as measured, " + classicOf,
 		Entries: map[boundary.Claim]boundary.Entry{
 			boundary.DeliverRedeliverExpiry: {
 				Declared: boundary.AfterLease, Documented: boundary.AfterLease, Sources: []string{"RMQ-F-13"},

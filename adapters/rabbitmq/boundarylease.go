@@ -73,7 +73,7 @@ func quorumLeases() map[boundary.Claim]boundary.Entry {
 	e := leases(true)
 	e[boundary.DeliverRedeliverNack] = boundary.Entry{
 		Declared: boundary.AtOnce, Documented: boundary.AtOnce, Sources: []string{"RMQ-F-19", "RMQ-F-40"},
-		Note: "Before what waits, for from 4.0 on a queue has a delivery limit; one that was declared without puts it behind all others. A nack has no answer, so others may overtake it on its way.",
+		Note: "Before what waits: the adapter rejects, and from 4.3 on that keeps its place also in a queue without a delivery limit. A nack has no answer, so others may overtake it on its way.",
 	}
 	e[boundary.DeliverRedeliveredFlag] = boundary.Entry{
 		Declared: boundary.Exact, Documented: boundary.Exact, Sources: []string{"RMQ-F-02", "RMQ-F-12", "RMQ-F-15", "RMQ-F-16"},

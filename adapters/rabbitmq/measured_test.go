@@ -299,8 +299,8 @@ func nackCounts(t *testing.T, m measured) {
 }
 
 // firstHasNoCount: of a quorum queue's deliveries to a consumer the first has no
-// x-delivery-count; what basic.get fetches has one from 0 on. Classic queues have
-// none.
+// x-delivery-count; what basic.get fetches has one from 0 on, on 3.10. Classic queues
+// have none.
 func firstHasNoCount(t *testing.T, m measured) {
 	for kind, want := range map[string][]any{"quorum": {nil, int64(1), int64(2)}, "classic": {nil, nil, nil}} {
 		ch := m.channel(t)
@@ -326,7 +326,11 @@ func firstHasNoCount(t *testing.T, m measured) {
 	ch := m.channel(t)
 	q := m.declare(t, ch, "fetched", "quorum", nil)
 	mustAcked(t, put(t, ch, "", q, "1"))
-	if n := fetch(t, ch, q).Headers["x-delivery-count"]; n != int64(0) {
+	var want any
+	if strings.HasPrefix(m.Versions()["rabbitmq"], "3.") {
+		want = int64(0)
+	}
+	if n := fetch(t, ch, q).Headers["x-delivery-count"]; n != want {
 		t.Errorf("fetched first: %v", n)
 	}
 }

@@ -14,6 +14,7 @@ func BoundaryStream() boundary.Boundary {
 		Limits: limitsStream(),
 		Of:     "RabbitMQ 4.3 by its source and documentation, stream, single active consumer, a reference for each publisher",
 		Earlier: []boundary.Earlier{
+			{Before: "4.3", Of: "RabbitMQ 4.2.5 as measured, stream, single active consumer, a reference for each publisher"},
 			{Before: "4.0", Of: "RabbitMQ 3.11 to 3.13 by their source, stream, single active consumer, a reference for each publisher", Limits: limits3()},
 			stream310(),
 		},
@@ -110,8 +111,8 @@ func BoundaryStream() boundary.Boundary {
 				Note: "It is the receiver's turn as long as its connection lives. A handler that is stuck holds up the stored offset, and nobody else gets the message.",
 			},
 			boundary.DeliverRedeliverCrash: {
-				Declared: boundary.AtOnce, Documented: boundary.AtOnce, Sources: []string{"RMS-F-10", "RMS-F-16"},
-				Note: "At once when the connection closes, after two heartbeats when a machine vanishes. All that the stored offset didn't pass comes again.",
+				Declared: boundary.AtOnce, Documented: boundary.AtOnce, Sources: []string{"RMS-F-10", "RMS-F-16", "RMS-F-19"},
+				Note: "At once when the connection closes, after two heartbeats when a machine vanishes; from 4.1.2 on, where the receiver's node goes down, after a minute. All that the stored offset didn't pass comes again.",
 			},
 			boundary.DeliverRedeliverNackDelay: {
 				Declared: boundary.Honoured, Sources: []string{"RMS-F-10"},

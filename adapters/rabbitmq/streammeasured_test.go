@@ -119,14 +119,19 @@ func (s *rawStream) as(ref string) {
 	const deletePublisher = 6
 	_, _ = s.call(s.Context(), deletePublisher, nil, func(b []byte) []byte { return append(b, 0) }) // there may be none
 	eventually(s, "a publisher", func() bool {
-		_, err := s.call(s.Context(), scDeclarePublisher, nil, func(b []byte) []byte {
-			return putStr(putStr(append(b, 0), ref), s.name)
-		})
+		err := s.declare(ref)
 		if err != nil && !errors.Is(err, codeUnavailable) {
 			s.Fatal(err)
 		}
 		return err == nil
 	})
+}
+
+func (s *rawStream) declare(ref string) error {
+	_, err := s.call(s.Context(), scDeclarePublisher, nil, func(b []byte) []byte {
+		return putStr(putStr(append(b, 0), ref), s.name)
+	})
+	return err
 }
 
 // publish sends messages that are named by their publishing IDs, and returns what
@@ -287,8 +292,11 @@ func namesOutliveRestart(t *testing.T, m measured) {
 	if err := m.Restart(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	again := m.linkTo(t, s.name)
-	again.as("p0")
+	var again *rawStream
+	eventually(t, "the stream", func() bool { // until then 4.2 ends the connection of who asks
+		again = m.linkTo(t, s.name)
+		return again.declare("p0") == nil
+	})
 	for i := range 30 {
 		if got := again.sequence(fmt.Sprintf("p%d", i)); got != 7 {
 			t.Errorf("p%d is at %d", i, got)

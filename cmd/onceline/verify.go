@@ -43,12 +43,13 @@ points, and hold what is observed against what the adapters declare. Weaker and
 stronger both fail: either way what is written is wrong.
 
 With --local the same is asked of what vendors and others ship, each run on ports and
-folders of its own and stopped at the end: Apache Kafka, RabbitMQ, clusters of NATS,
-Google's Pub/Sub emulator, ElasticMQ and others, as far as they are installed or a
-package manager can bring them; what isn't there is reported as such. The report then
-has a ledger of where emulator, real broker and documentation differ. With --soak
-clusters of three are put under load while their nodes are killed, cut off and
-restarted; alone it asks no claims. All of both takes a quarter of an hour. With --compose the services of docker-compose.yml are asked that are up.
+folders of its own and stopped at the end: Apache Kafka, RabbitMQ (the installed one, and
+4.2), clusters of NATS, Google's Pub/Sub emulator, ElasticMQ and others, as far as they
+are installed or a package manager can bring them; what isn't there is reported as such.
+The report then has a ledger of where emulator, real broker and documentation differ.
+With --soak clusters of three are put under load while their nodes are killed, cut off
+and restarted; alone it asks no claims. All of both takes a quarter of an hour. With
+--compose the services of docker-compose.yml are asked that are up.
 
 A --target beyond this machine and its private networks may cost money: it needs
 --yes-this-costs-money, gets entities under a prefix of this run alone, and is swept

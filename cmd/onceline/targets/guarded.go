@@ -59,6 +59,16 @@ func guardKafka(query string) guards {
 	}, knownName)
 }
 
+// guardKafkaServer goes by the listener of a real server that asks for credentials.
+func guardKafkaServer(e *localstack.KafkaServer, query string) guards {
+	return func(context.Context) (friend, stranger *conformance.Instance, err error) {
+		with := func(secret string) *conformance.Instance {
+			return opens(join("kafka://"+knownName+":"+secret+"@"+e.GuardedAddress()+"/"+query, "?sasl=plain"))
+		}
+		return with(knownSecret), with(wrongSecret), nil
+	}
+}
+
 // guardModel is for the models of services; nil for one that asks for no credentials.
 // That of SQS looks at the access key alone, and not at what is signed with it.
 func guardModel(product, query string) guards {

@@ -40,9 +40,9 @@ func rabbitHolders(e *localstack.RabbitMQServer, streams bool) holders {
 	}
 }
 
-// oneByOne lets probes kill the node that leads an entity. Nobody waits for replicas
-// before the kill: what they don't have by then is what the probe looks for.
-func oneByOne(i *conformance.Instance, n nodes, of holders) {
+// oneByOne lets probes kill the node that leads an entity of so many replicas. Nobody
+// waits for them before the kill: what they don't have by then is what the probe looks for.
+func oneByOne(i *conformance.Instance, n nodes, of holders, replicas int) {
 	d := disturbance{nodes: n, holders: of}
 	i.KillLeader = func(ctx context.Context, e broker.Entity) (func(context.Context) error, error) {
 		r, err := d.inSync(ctx, e, 1)
@@ -56,7 +56,7 @@ func oneByOne(i *conformance.Instance, n nodes, of holders) {
 			if err := n.StartNode(ctx, r.Leader); err != nil {
 				return fmt.Errorf("start node %d: %w", r.Leader, err)
 			}
-			_, err := d.inSync(ctx, e, clusterNodes)
+			_, err := d.inSync(ctx, e, replicas)
 			return err
 		}, nil
 	}

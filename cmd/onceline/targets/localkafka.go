@@ -62,7 +62,7 @@ func localKafka(p Progress) []conformance.Target {
 // kafkaServer is an Apache Kafka.
 func kafkaServer(p Progress, name string, options ...localstack.KafkaServerOption) *sharedServer[*localstack.KafkaServer] {
 	return &sharedServer[*localstack.KafkaServer]{name: name, start: func(ctx context.Context) (*localstack.KafkaServer, error) {
-		return localstack.StartKafkaServer(ctx, append([]localstack.KafkaServerOption{p.For(name)}, options...)...)
+		return localstack.StartKafkaServer(ctx, append([]localstack.KafkaServerOption{p.For(name), localstack.KafkaUser(knownName, knownSecret)}, options...)...)
 	}}
 }
 
@@ -80,10 +80,11 @@ func onKafka(s *sharedServer[*localstack.KafkaServer], t conformance.Target, que
 	}
 	return s.runs(t, func(ctx context.Context, e *localstack.KafkaServer) (*conformance.Instance, error) {
 		i := network(e, query)
+		i.Guarded = guardKafkaServer(e, query)
 		nodes := len(e.Pids())
 		i.Versions["nodes"] = strconv.Itoa(nodes)
 		if nodes > 1 {
-			oneByOne(i, e, kafkaHolders(e))
+			oneByOne(i, e, kafkaHolders(e), clusterNodes)
 		}
 		if err := warmKafka(ctx, i, "warm-"+t.Name); err != nil {
 			return nil, fmt.Errorf("the first message: %w", err)

@@ -84,7 +84,7 @@ func natsReplicated(p Progress) conformance.Target {
 		return e, nil
 	}, func(e *localstack.NATSCluster) *conformance.Instance {
 		i := guarded(natsInstance(network(e, query)), guardNATS())
-		oneByOne(i, natsNodes{e}, natsHolders(e))
+		oneByOne(i, natsNodes{e}, natsHolders(e), clusterNodes)
 		return i
 	})
 	t.ProbeWithin = leaderProbe

@@ -2,18 +2,24 @@ package targets
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/conformance"
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/sleep"
 	"github.com/onceline/onceline/localstack"
 )
 
 const (
+	// rabbitMQ4 is the release of RabbitMQ 4 that the boundaries were measured on.
+	rabbitMQ4 = "4.2.5"
+
 	// localRabbitLease is the nodes' consumer timeout. Each channel looks for what
 	// is late in intervals, by default a minute (RMQ-F-13); these nodes look every
 	// localRabbitTick.
@@ -32,31 +38,37 @@ const (
 )
 
 // localRabbitMQ returns the targets on a RabbitMQ that is installed here: one node
-// and three, with each kind of queue. A node takes a few seconds to start, so that all
-// of them share one.
+// and three, with each kind of queue; and before them those on one node of RabbitMQ 4,
+// which few distributions have. A node takes a few seconds to start, so that the kinds
+// share one.
 func localRabbitMQ(p Progress) []conformance.Target {
 	classic, quorum, stream := rabbitMQClassicTarget(), rabbitMQQuorumTarget(), rabbitMQStreamTarget()
 	// Before 4.3 classic queues have the nodes' timeout too.
 	classic.Session, classic.Lease, quorum.Lease = 0, localRabbitLease, localRabbitLease
 	one, three := rabbitMQNodes(p, "rabbitmq", 1), rabbitMQNodes(p, "rabbitmq-3", 3)
+	four := rabbitMQNodes(p, "rabbitmq-v4", 1, localstack.RabbitMQRelease(rabbitMQ4))
 	return []conformance.Target{
+		onRabbitMQ(four, classic, classic.Name+"-v4-local", "?queue=classic"),
+		onRabbitMQ(four, quorum, quorum.Name+"-v4-local", "?queue=quorum"),
+		onRabbitMQ(four, stream, stream.Name+"-v4-local", "?queue=stream"),
 		onRabbitMQ(one, classic, classic.Name+"-local", "?queue=classic"),
 		onRabbitMQ(one, quorum, quorum.Name+"-local", "?queue=quorum"),
 		onRabbitMQ(one, stream, stream.Name+"-local", "?queue=stream"),
+		long(onRabbitMQ(three, classic, classic.Name+"-3", "?queue=classic")),
 		long(onRabbitMQ(three, quorum, quorum.Name+"-3", "?queue=quorum")),
 		long(onRabbitMQ(three, stream, stream.Name+"-3", "?queue=stream")),
 	}
 }
 
 // rabbitMQNodes is a RabbitMQ of so many nodes.
-func rabbitMQNodes(p Progress, name string, nodes int) *sharedServer[*localstack.RabbitMQServer] {
+func rabbitMQNodes(p Progress, name string, nodes int, options ...localstack.RabbitMQServerOption) *sharedServer[*localstack.RabbitMQServer] {
 	return &sharedServer[*localstack.RabbitMQServer]{name: name, start: func(ctx context.Context) (*localstack.RabbitMQServer, error) {
-		return localstack.StartRabbitMQServer(ctx, p.For(name), localstack.RabbitMQNodes(nodes),
+		return localstack.StartRabbitMQServer(ctx, append(options, p.For(name), localstack.RabbitMQNodes(nodes),
 			localstack.RabbitMQChannelTick(localRabbitTick),
 			localstack.RabbitMQConfig(map[string]string{
 				"consumer_timeout": strconv.FormatInt(localRabbitLease.Milliseconds(), 10),
 				"max_message_size": strconv.Itoa(localRabbitBody),
-			}))
+			}))...)
 	}}
 }
 
@@ -69,7 +81,7 @@ func onRabbitMQ(s *sharedServer[*localstack.RabbitMQServer], t conformance.Targe
 	if t.Lease > 0 {
 		query += "&consumer-timeout=" + t.Lease.String()
 	}
-	return s.runs(t, func(_ context.Context, e *localstack.RabbitMQServer) (*conformance.Instance, error) {
+	return s.runs(t, func(ctx context.Context, e *localstack.RabbitMQServer) (*conformance.Instance, error) {
 		q := query
 		if t.Exclusive { // streams: the first node tells where the others are
 			_, port, _ := net.SplitHostPort(strings.Split(e.Address(), ",")[0]) // it is one of ours
@@ -83,17 +95,36 @@ func onRabbitMQ(s *sharedServer[*localstack.RabbitMQServer], t conformance.Targe
 		if several := len(e.Pids()) > 1; several {
 			if t.Exclusive { // by the port of one node nobody reaches the others when that is killed
 				i.Open = streamInstance(e, fmt.Sprintf("heartbeat=1s&max-body=%d", localRabbitBody)).Open
+				if err := warmStreams(ctx, i); err != nil {
+					return nil, fmt.Errorf("the first stream: %w", err)
+				}
 			}
-			oneByOne(i, e, rabbitHolders(e, t.Exclusive))
+			replicas := clusterNodes
+			if t.Like == "rabbitmq-classic" {
+				replicas = 1
+			}
+			oneByOne(i, e, rabbitHolders(e, t.Exclusive), replicas)
 		}
 		i.Kill = func(ctx context.Context) error {
-			select {
-			case <-time.After(localRabbitSettle):
-				return e.Kill(ctx)
-			case <-ctx.Done():
+			if !sleep.For(ctx, localRabbitSettle) {
 				return context.Cause(ctx)
 			}
+			return e.Kill(ctx)
 		}
 		return i, nil
 	})
+}
+
+// warmStreams makes a cluster's first stream, and with it the coordinator of all. A node
+// of 4.2 that was killed right after that had no stream available when it was back; so
+// the coordinator gets the time that a young queue needs (RMQ-F-42).
+func warmStreams(ctx context.Context, i *conformance.Instance) error {
+	c, err := i.Open(ctx)
+	if err != nil {
+		return err
+	}
+	if err = c.Ensure(ctx, broker.Entity{Topic: "warm"}); err == nil && !sleep.For(ctx, localRabbitSettle) {
+		err = context.Cause(ctx)
+	}
+	return errors.Join(err, c.Close(ctx))
 }
