@@ -119,7 +119,8 @@ func replaced[T any](old, next []T, name func(T) string) []T {
 }
 
 // askAgain returns the flags of verify for what isn't as declared: those claims of those
-// targets, and all claims where a target couldn't be asked. None if all is well.
+// targets, and all claims where a target couldn't be asked; and the soaks that couldn't
+// tell. One that has lost or doubled a message stands. None if all is well.
 func askAgain(r *report.Report) []string {
 	var flags, claims []string
 	whole := false
@@ -141,7 +142,7 @@ func askAgain(r *report.Report) []string {
 		flags = append(flags, claims...)
 	}
 	for _, k := range r.Soaks {
-		if k.Verdict != report.Equal && k.Verdict != report.NotApplicable {
+		if k.Verdict == report.Failed || k.Verdict == report.NotVerifiable {
 			flags = append(flags, "--broker="+k.Target, "--soak", "--disturbance="+k.Disturbance)
 		}
 	}
@@ -165,7 +166,8 @@ func validate(raw []byte) error {
 // project's own checks run.
 var required = []string{
 	"kafka-group-local", "kafka-share-local", "kafka-group-3", "kafka-share-3",
-	"rabbitmq-classic-local", "rabbitmq-quorum-local", "rabbitmq-stream-local", "rabbitmq-quorum-3", "rabbitmq-stream-3",
+	"rabbitmq-classic-v4-local", "rabbitmq-quorum-v4-local", "rabbitmq-stream-v4-local",
+	"rabbitmq-classic-local", "rabbitmq-quorum-local", "rabbitmq-stream-local", "rabbitmq-classic-3", "rabbitmq-quorum-3", "rabbitmq-stream-3",
 	"nats-memory", "nats-workqueue", "nats-3", "pubsub-emulator", "pubsub-emulator-exactly-once",
 	"elasticmq-standard", "elasticmq-fifo",
 }
@@ -180,6 +182,19 @@ func unanswerable(claim string, local bool) bool {
 		return !local
 	}
 	return !local && strings.HasPrefix(claim, "effect.lease.")
+}
+
+// mostSilent bounds what a target may leave to others, so that none falls silent unnoticed.
+const mostSilent = 20
+
+// silent are the claims that a target couldn't tell.
+func silent(t report.Target) (claims []string) {
+	for _, f := range t.Findings {
+		if f.Verdict == report.NotVerifiable {
+			claims = append(claims, f.Claim)
+		}
+	}
+	return claims
 }
 
 // promises: every claim has its answer on every target, all as declared or a
@@ -213,6 +228,9 @@ func promises(r *report.Report, local bool) error {
 			if !f.Verdict.Passes() {
 				errs = append(errs, fmt.Errorf("%s: %s is %s: %s", t.Name, f.Claim, f.Verdict, f.Reason))
 			}
+		}
+		if silent := silent(t); len(silent) > mostSilent {
+			errs = append(errs, fmt.Errorf("%s can't tell %d claims: %s", t.Name, len(silent), strings.Join(silent, " ")))
 		}
 		if len(t.Deviations) > 0 && t.Real {
 			errs = append(errs, fmt.Errorf("%s is the real broker and lists deviations", t.Name))

@@ -2,6 +2,8 @@ package main
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/onceline/onceline/conformance/report"
@@ -15,7 +17,7 @@ func TestMerge(t *testing.T) {
 	first := &report.Report{Targets: []report.Target{{Name: "a", Findings: equal}},
 		Mutants: []report.Mutant{{Name: "m", Killed: true}}, Facts: []report.Fact{{ID: "F-1"}, {ID: "F-3"}}}
 	local := &report.Report{Targets: []report.Target{{Name: "b", Findings: weaker}, {Name: "c", Findings: equal}},
-		Soaks:     []report.Soak{{Target: "c", Disturbance: "leader killed", Verdict: report.Weaker}, {Target: "c", Disturbance: "other", Verdict: report.Equal}},
+		Soaks:     []report.Soak{{Target: "c", Disturbance: "leader killed", Verdict: report.Failed}, {Target: "c", Disturbance: "other", Verdict: report.Equal}},
 		Databases: []report.Database{{Name: "postgres"}}, Facts: []report.Fact{{ID: "F-2"}, {ID: "F-1"}}}
 	again := &report.Report{Targets: []report.Target{{Name: "b", Findings: equal}},
 		Soaks: []report.Soak{{Target: "c", Disturbance: "leader killed", Verdict: report.Equal}}}
@@ -36,6 +38,23 @@ func TestMerge(t *testing.T) {
 	}
 	if len(askAgain(r)) != 0 || r.Summary.Equal != 4 || r.Summary.SoaksKept != 2 {
 		t.Errorf("broken are %v; %+v", askAgain(r), r.Summary)
+	}
+}
+
+func TestALossIsNotAskedAgain(t *testing.T) {
+	r := &report.Report{Soaks: []report.Soak{{Target: "c", Disturbance: "leader killed", Verdict: report.Weaker, Reason: "1 lost"}}}
+	if again, err := askAgain(r), promises(r, true); again != nil || !strings.Contains(fmt.Sprint(err), "1 lost") {
+		t.Errorf("asked again by %v; broken: %.200v", again, err)
+	}
+}
+
+func TestNoTargetFallsSilent(t *testing.T) {
+	for n, broken := range map[int]bool{mostSilent: false, mostSilent + 1: true} {
+		findings := slices.Repeat([]report.Finding{{Verdict: report.NotVerifiable, Reason: "why"}}, n)
+		err := promises(&report.Report{Targets: []report.Target{{Name: "a", Findings: findings}}}, false)
+		if strings.Contains(fmt.Sprint(err), "a can't tell") != broken {
+			t.Errorf("%d claims: %.200v", n, err)
+		}
 	}
 }
 
