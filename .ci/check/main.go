@@ -98,7 +98,9 @@ func merge(r, next *report.Report) *report.Report {
 		}
 	}
 	r.Targets = replaced(r.Targets, next.Targets, func(t report.Target) string { return t.Name })
-	r.Soaks = replaced(r.Soaks, next.Soaks, func(k report.Soak) string { return k.Target + ", " + k.Disturbance })
+	soak := func(k report.Soak) string { return k.Target + ", " + k.Disturbance }
+	broken := slices.DeleteFunc(slices.Clone(r.Soaks), func(k report.Soak) bool { return k.Verdict != report.Weaker })
+	r.Soaks = replaced(replaced(r.Soaks, next.Soaks, soak), broken, soak) // a loss stands
 	r.Databases = replaced(r.Databases, next.Databases, func(d report.Database) string { return d.Name })
 	r.Facts = replaced(r.Facts, next.Facts, func(f report.Fact) string { return f.ID })
 	slices.SortFunc(r.Facts, func(a, b report.Fact) int { return strings.Compare(a.ID, b.ID) })

@@ -43,6 +43,8 @@ func TestMerge(t *testing.T) {
 
 func TestALossIsNotAskedAgain(t *testing.T) {
 	r := &report.Report{Soaks: []report.Soak{{Target: "c", Disturbance: "leader killed", Verdict: report.Weaker, Reason: "1 lost"}}}
+	// Nor does it go where the soak is run again with others.
+	r = merge(r, &report.Report{Soaks: []report.Soak{{Target: "c", Disturbance: "leader killed", Verdict: report.Equal}}})
 	if again, err := askAgain(r), promises(r, true); again != nil || !strings.Contains(fmt.Sprint(err), "1 lost") {
 		t.Errorf("asked again by %v; broken: %.200v", again, err)
 	}
