@@ -34,7 +34,7 @@
 // exception: if this connection made it, without a Window, has opened nothing on it, and
 // it is empty, Ensure deletes it and makes it anew as it was wished, without detection.
 // Nobody else should send to it or change it between those two calls. The Ensure calls of
-// one connection take turns.
+// one connection take turns, and an opening waits for the one under way.
 //
 // # URL
 //

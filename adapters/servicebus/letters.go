@@ -12,7 +12,7 @@ import (
 // unused is what Ensure has made on this connection with duplicate detection that no
 // Window asked for, and nothing was opened on: all that it may make anew without.
 type unused struct {
-	turn chan struct{} // held over an Ensure, so that none finds what another is removing
+	turn chan struct{} // held over an Ensure, so that nobody finds or opens what it is removing
 
 	mu   sync.Mutex
 	made map[string][]broker.Entity // the wishes for a queue or topic, by its name in lower case
@@ -46,6 +46,20 @@ func (u *unused) add(e broker.Entity) {
 	case es != nil && !slices.Contains(es, e):
 		u.made[name] = append(es, e)
 	}
+}
+
+// use notes that something is opened on these, once no Ensure is making one anew.
+func (u *unused) use(ctx context.Context, names ...string) error {
+	select {
+	case u.turn <- struct{}{}:
+		defer func() { <-u.turn }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	for _, name := range names {
+		u.forget(name)
+	}
+	return nil
 }
 
 func (u *unused) forget(name string) {

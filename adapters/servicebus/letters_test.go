@@ -1,12 +1,14 @@
 package servicebus
 
 import (
+	"context"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
+	"github.com/onceline/onceline/localstack/fault"
 )
 
 func deadLetter(t *testing.T, r broker.Receiver, reason string) {
@@ -45,6 +47,26 @@ func TestLettersOfOneID(t *testing.T) {
 				t.Errorf("%d letters, want 2", k.Active)
 			}
 		})
+	}
+}
+
+// A publisher that is opened while Ensure makes its queue anew loses nothing.
+func TestLettersBesideAPublisher(t *testing.T) {
+	t.Parallel()
+	n := start(t)
+	c := n.dial(t)
+	ensure(t, c, broker.Entity{Topic: "dead"})
+	slow := n.inject(t, fault.Fault{Op: fault.Admin, API: "DELETE", Kind: fault.Delay, Delay: 200 * time.Millisecond, Times: 1})
+	ensured := make(chan error, 1)
+	go func() { ensured <- c.Ensure(t.Context(), broker.Entity{Topic: "q", DeadLetter: "dead"}) }()
+	ctx, cancel := context.WithTimeout(t.Context(), mustCome)
+	defer cancel()
+	if err := slow.WaitHit(ctx); err != nil {
+		t.Fatal(err)
+	}
+	publish(t, publisherOf(t, c, "dead"), message("m"))
+	if err := <-ensured; err != nil || n.counts(t, "dead").Active != 1 {
+		t.Errorf("%+v, %v", n.counts(t, "dead"), err)
 	}
 }
 

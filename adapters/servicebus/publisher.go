@@ -55,7 +55,9 @@ func (c *conn) OpenPublisher(ctx context.Context, topic string, _ broker.Publish
 	if err := checkTopic(topic); err != nil {
 		return nil, err
 	}
-	c.unused.forget(topic)
+	if err := c.unused.use(ctx, topic); err != nil {
+		return nil, failure(ctx, err, "open publisher %s", topic)
+	}
 	p := &publisher{c: c, topic: topic, sessions: c.opts.sessions, calls: map[*sending]struct{}{}}
 	p.limits.Headers = maxHeaders
 	p.life, p.end = context.WithCancel(context.Background())

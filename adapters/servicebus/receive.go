@@ -85,8 +85,9 @@ func (c *conn) OpenReceiver(ctx context.Context, subscription string, o broker.R
 	if o.StartFrom != nil {
 		return nil, broker.Errorf(broker.ErrUnsupported, nil, "open receiver %s: StartFrom: the broker keeps what isn't settled, and no more", subscription)
 	}
-	c.unused.forget(src.queue)
-	c.unused.forget(src.topic)
+	if err := c.unused.use(ctx, src.queue, src.topic); err != nil {
+		return nil, failure(ctx, err, "open receiver %s", subscription)
+	}
 	r := &receiver{c: c, name: subscription, src: src, boxes: map[*inbox]struct{}{}, receiving: make(chan struct{}, 1), spare: make(chan *settling)}
 	r.open, r.close = context.WithCancel(context.Background())
 	r.life, r.end = context.WithCancel(context.Background())
