@@ -130,7 +130,9 @@ func (r *receiver) letter(m *pb.ReceivedMessage, reason string, deliveries int) 
 	}
 	put(a, driver.HeaderReason, driver.Shorten(reason, maxReason))
 	put(a, driver.HeaderSource, r.name)
-	delete(a, driver.HeaderAttempts)
+	for _, name := range [...]string{driver.HeaderAttempts, attrSource, attrProject, attrDeliveries} {
+		delete(a, name) // of an earlier death
+	}
 	if deliveries > 0 {
 		a[driver.HeaderAttempts] = strconv.Itoa(deliveries)
 	}
@@ -153,20 +155,26 @@ func kindOfLetter(err error) error {
 // moveOver moves messages that were delivered more often than the limit that is
 // kept here: their last lease ended without a settle. It returns the others. What
 // can't be moved stays as it is and comes again after its lease, which the error
-// says.
+// says; and so do the messages of its key, which must not overtake it.
 func (r *receiver) moveOver(ctx context.Context, msgs []*pb.ReceivedMessage) ([]*pb.ReceivedMessage, error) {
 	var over []*pb.ReceivedMessage
 	var letters []*pb.PubsubMessage
-	rest := msgs[:0:0]
+	past := func(m *pb.ReceivedMessage) bool { return int(m.DeliveryAttempt) > r.limit }
+	rest := slices.DeleteFunc(slices.Clone(msgs), past)
 	var failed error
+	stays := func(m *pb.ReceivedMessage, kind, why error) {
+		failed = broker.Errorf(kind, why, "receive from %s: a message past its last delivery stays", r.name)
+		if key := m.GetMessage().GetOrderingKey(); key != "" && r.ordered {
+			rest = slices.DeleteFunc(rest, func(o *pb.ReceivedMessage) bool { return o.GetMessage().GetOrderingKey() == key })
+		}
+	}
 	for _, m := range msgs {
-		if int(m.DeliveryAttempt) <= r.limit {
-			rest = append(rest, m)
+		if !past(m) {
 			continue
 		}
 		l, err := r.letter(m, fmt.Sprintf("not settled within the lease of the last of %d deliveries", r.limit), int(m.DeliveryAttempt)-1)
 		if err != nil {
-			failed = broker.Errorf(broker.ErrTooLarge, err, "receive from %s: a message past its last delivery stays", r.name)
+			stays(m, broker.ErrTooLarge, err)
 			continue
 		}
 		over, letters = append(over, m), append(letters, l)
@@ -183,7 +191,7 @@ func (r *receiver) moveOver(ctx context.Context, msgs []*pb.ReceivedMessage) ([]
 	var done []string
 	for i, m := range over {
 		if err := receipts[i].Err; err != nil {
-			failed = broker.Errorf(kindOfLetter(err), err, "receive from %s: a message past its last delivery stays", r.name)
+			stays(m, kindOfLetter(err), err)
 			continue
 		}
 		done = append(done, m.AckId)

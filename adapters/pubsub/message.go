@@ -242,11 +242,7 @@ func headers(a map[string]string) broker.Headers {
 		}
 	}
 	for _, name := range [...]string{driver.HeaderReason, driver.HeaderSource, driver.HeaderAttempts} {
-		value := get(a, name)
-		if value == "" {
-			value = serviceMark(a, name)
-		}
-		if value != "" {
+		if value := mark(a, name); value != "" {
 			list = append(list, broker.Header{Key: name, Value: value})
 		}
 	}
@@ -256,13 +252,13 @@ func headers(a map[string]string) broker.Headers {
 	return list
 }
 
-// serviceMark is what the service itself says of a message that it
-// dead-lettered, under our own names.
-func serviceMark(a map[string]string, name string) string {
+// mark is a mark of a dead letter, under our own name. Where the service has its own,
+// it moved the message last: a letter of the adapter's has none of them.
+func mark(a map[string]string, name string) string {
 	source, has := a[attrSource]
 	switch {
 	case !has:
-		return ""
+		return get(a, name)
 	case name == driver.HeaderSource:
 		return "projects/" + a[attrProject] + "/subscriptions/" + source
 	case name == driver.HeaderAttempts:

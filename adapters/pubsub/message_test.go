@@ -96,8 +96,9 @@ func TestForeignMessages(t *testing.T) {
 		t.Errorf("%+v", d.Message)
 	}
 	d = broker.Delivery{}
-	fill(&d, &pb.PubsubMessage{MessageId: "19", Attributes: map[string]string{attrSource: "s", attrProject: "p", attrDeliveries: "7"}})
-	if d.Headers.Get(driver.HeaderSource) != "projects/p/subscriptions/s" || d.Headers.Get(driver.HeaderAttempts) != "7" || d.Headers.Get(attrDeliveries) != "7" {
+	fill(&d, &pb.PubsubMessage{MessageId: "19", Attributes: map[string]string{attrSource: "s", attrProject: "p", attrDeliveries: "7",
+		driver.HeaderReason: "of an earlier death", driver.HeaderSource: "earlier"}})
+	if d.Headers.Get(driver.HeaderReason) != "" || d.Headers.Get(driver.HeaderSource) != "projects/p/subscriptions/s" || d.Headers.Get(driver.HeaderAttempts) != "7" || d.Headers.Get(attrDeliveries) != "7" {
 		t.Errorf("%+v", d.Message)
 	}
 }

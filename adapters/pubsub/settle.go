@@ -108,6 +108,10 @@ func (r *receiver) plan(ctx context.Context, ops []driver.Op) []exchange {
 		}
 		plan[at].ops = append(plan[at].ops, op)
 	}
+	if at = slices.IndexFunc(plan, func(x exchange) bool { return x.seconds == 0 }); at >= 0 && dead && r.inTurns() {
+		r.send(ctx, plan[at:at+1]) // a letter behind what is given back is ahead until that is done
+		plan = slices.Delete(plan, at, at+1)
+	}
 	if at = slices.IndexFunc(plan, func(x exchange) bool { return x.seconds == acking }); at < 0 {
 		return plan
 	}

@@ -96,3 +96,24 @@ func TestDeadLetterBehindNack(t *testing.T) {
 	g.outcomes(t, []broker.Settlement{{Delivery: &ds[1], Action: broker.DeadLetter}, {Delivery: &ds[3], Action: broker.DeadLetter}}, nil, broker.ErrConflict)
 	g.lettersAre(t, dead, "m1")
 }
+
+// The same in one call.
+func TestDeadLetterBesideNack(t *testing.T) {
+	g := ends(t, true, func(e *broker.Entity) { e.Ordered, e.DeadLetter, e.Lease = true, e.Topic+"-dead", time.Minute })
+	dead := g.letters(t)
+	ds := g.hold(t, "kk")
+	g.outcomes(t, []broker.Settlement{{Delivery: &ds[0], Action: broker.Nack}, {Delivery: &ds[1], Action: broker.DeadLetter}}, nil, nil)
+	g.lettersAre(t, dead, "m1")
+}
+
+// What is behind a message that can't be moved waits with it, and other keys go on.
+func TestKeyWaitsForWhatStays(t *testing.T) {
+	g, _ := holdKeys(t, "k")
+	g.Clock().Advance(61 * time.Second)
+	behind, other := message("behind"), message("other")
+	behind.Key, other.Key = "k", "j"
+	publish(t, g.pub, behind, other)
+	if ds, err := g.rcv.Receive(t.Context(), 10); len(ds) != 1 || ds[0].ID != other.ID {
+		t.Errorf("%d deliveries, %v; want the other key's alone", len(ds), err)
+	}
+}
