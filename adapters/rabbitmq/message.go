@@ -177,29 +177,26 @@ func userHeaders(h amqp.Table) broker.Headers {
 	return appendDeath(list, h)
 }
 
-// appendDeath adds the marks of a dead letter: this toolkit's own, or those of a
-// queue that gave the message up by itself.
+// appendDeath adds the marks of a dead letter: those of a queue that gave the message up
+// by itself, which are the newer, for a copy has none of them; or this toolkit's own.
 func appendDeath(list broker.Headers, h amqp.Table) broker.Headers {
-	if v, ok := h[driver.HeaderReason]; ok {
-		list = append(driver.Unmarked(list), broker.Header{Key: driver.HeaderReason, Value: text(v)})
-		for _, name := range [...]string{driver.HeaderSource, driver.HeaderAttempts} {
-			if v, ok := h[name]; ok {
-				list = append(list, broker.Header{Key: name, Value: text(v)})
-			}
+	if deaths, _ := h["x-death"].([]any); len(deaths) > 0 {
+		last, _ := deaths[0].(amqp.Table)
+		if queue := text(last["queue"]); last != nil && !isRetryQueue(queue) { // there it was only waiting
+			return append(driver.Unmarked(list), broker.Header{Key: driver.HeaderReason, Value: text(last["reason"])},
+				broker.Header{Key: driver.HeaderSource, Value: queue})
 		}
+	}
+	if _, marked := h[driver.HeaderReason]; !marked {
 		return list
 	}
-	deaths, _ := h["x-death"].([]any)
-	if len(deaths) == 0 {
-		return list
+	list = driver.Unmarked(list)
+	for _, name := range [...]string{driver.HeaderReason, driver.HeaderSource, driver.HeaderAttempts} {
+		if v, ok := h[name]; ok {
+			list = append(list, broker.Header{Key: name, Value: text(v)})
+		}
 	}
-	last, _ := deaths[0].(amqp.Table)
-	queue := text(last["queue"])
-	if last == nil || isRetryQueue(queue) {
-		return list // it was only waiting
-	}
-	return append(driver.Unmarked(list), broker.Header{Key: driver.HeaderReason, Value: text(last["reason"])},
-		broker.Header{Key: driver.HeaderSource, Value: queue})
+	return list
 }
 
 // byBroker reports whether the broker writes a header of that name by itself.

@@ -87,7 +87,8 @@ func TestDecodeForeign(t *testing.T) {
 	stamp := time.Unix(1700000000, 0)
 	d := &amqp.Delivery{MessageId: "m", Timestamp: stamp, Headers: amqp.Table{"n": int32(3), "b": true, "x-delivery-count": int64(2),
 		"x-first-death-queue": "q", driver.HeaderEnvelope: "%zz", driver.HeaderTime: "soon", "s": "v",
-		"x-death": []any{amqp.Table{"queue": "orders/billing", "reason": "delivery_limit"}}}}
+		driver.HeaderReason: "of an earlier death",
+		"x-death":           []any{amqp.Table{"queue": "orders/billing", "reason": "delivery_limit"}}}}
 	var m broker.Message
 	decode(&m, d)
 	want := "[{b true} {n 3} {s v} {onceline-dead-letter-reason delivery_limit} {onceline-dead-letter-source orders/billing}]"

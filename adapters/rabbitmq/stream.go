@@ -3,6 +3,7 @@ package rabbitmq
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"strings"
@@ -175,6 +176,14 @@ func leader(c streamCursor, l *streamLink) (at address, ok bool, err error) {
 	return at, false, nil
 }
 
+// asking bounds a question that no caller's context does: an answer that never comes would
+// stop a receiver without a word.
+func asking(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeoutCause(ctx, renewBound, errUnanswered)
+}
+
+var errUnanswered = fmt.Errorf("%w: no answer within %s", errLink, renewBound)
+
 // linkFor connects to the node with the stream's leader, which takes messages and
 // has them first. Where that one can't be reached under the address that the
 // cluster tells, any node must do.
@@ -183,7 +192,9 @@ func (c *streamConn) linkFor(ctx context.Context, stream string, h streamHandler
 	if err != nil {
 		return nil, err
 	}
-	cur, err := l.call(ctx, scMetadata, nil, func(b []byte) []byte { return putStr(put32(b, 1), stream) })
+	bounded, cancel := asking(ctx)
+	defer cancel()
+	cur, err := l.call(bounded, scMetadata, nil, func(b []byte) []byte { return putStr(put32(b, 1), stream) })
 	if err == nil {
 		at, other, err := leader(cur, l)
 		if err == nil && other {

@@ -43,19 +43,9 @@ func (r *streamReceiver) run() {
 	}
 }
 
-// asking bounds a question of the session's own. No caller's context does, and an answer
-// that never comes would stop the receiver without a word.
-func (r *streamReceiver) asking() (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(r.life, renewBound, errUnanswered)
-}
-
-var errUnanswered = fmt.Errorf("%w: no answer within %s", errLink, renewBound)
-
 // session subscribes and serves the broker's calls until the link is lost.
 func (r *streamReceiver) session() error {
-	ctx, cancel := r.asking()
-	l, err := r.conn.linkFor(ctx, r.stream, r)
-	cancel()
+	l, err := r.conn.linkFor(r.life, r.stream, r)
 	if err != nil {
 		return err
 	}
@@ -77,7 +67,7 @@ func (r *streamReceiver) session() error {
 	if turns {
 		props = append(props, "single-active-consumer", "true")
 	}
-	ctx, cancel = r.asking()
+	ctx, cancel := asking(r.life)
 	defer cancel()
 	if _, err = l.call(ctx, scSubscribe, nil, func(b []byte) []byte {
 		b = putStr(append(b, subscriptionID), r.stream)
@@ -135,7 +125,7 @@ func (r *streamReceiver) turn(l *streamLink, u consumerUpdate) error {
 
 // begin asks for the stored offset and returns where to begin.
 func (r *streamReceiver) begin(l *streamLink) (start uint64, err error) {
-	ctx, cancel := r.asking()
+	ctx, cancel := asking(r.life)
 	defer cancel()
 	start, err = r.query(ctx, l, nil)
 	if err != nil {
