@@ -272,12 +272,6 @@ func TestCloudWhole(t *testing.T) {
 		t.Skip("takes minutes: needs ONCELINE_LOCAL=1")
 	}
 	needNoFault := map[boundary.Claim]bool{boundary.PublishDedupWindow: true, boundary.EffectInboxCrashAfterEffect: true}
-	var claims []string
-	for _, c := range conformance.Claims() {
-		if c.ID != boundary.PublishDedupWindow {
-			claims = append(claims, string(c.ID))
-		}
-	}
 	for name, start := range modelClouds {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
