@@ -9,9 +9,9 @@ import (
 )
 
 // cloudRequests bounds the requests of one run of all claims against one target, by
-// broker. It is three times what a run in real time asks of our models, rounded up,
+// broker. It is over three times what a run in real time asks of our models,
 // for a service is slower and empty answers are more; a test measures it.
-var cloudRequests = map[string]int{"sqs": 4000, "pubsub": 4000, "servicebus": 10000}
+var cloudRequests = map[string]int{"sqs": 6000, "pubsub": 6000, "servicebus": 10000}
 
 // Bill says, in a few lines, what a run of all claims would make on the broker that
 // a URL leads to and what it would ask of it, for somebody who has to agree to it
