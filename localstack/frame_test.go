@@ -163,6 +163,20 @@ func TestKafkaErrorMirrors(t *testing.T) {
 	}
 }
 
+// Acks that travel with a fetch have an answer of their own, without which they would pass
+// for taken.
+func TestKafkaErrorRefusesAcksOfAFetch(t *testing.T) {
+	req := kmsg.NewPtrShareFetchRequest()
+	req.Version = 1
+	req.Topics = []kmsg.ShareFetchRequestTopic{{Partitions: []kmsg.ShareFetchRequestTopicPartition{
+		{Partition: 0, AcknowledgementBatches: make([]kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch, 1)}, {Partition: 1},
+	}}}
+	got := decodeKafkaResponse(kafkaError(req, 7, 121, nil), keyShareFetch, 1).(*kmsg.ShareFetchResponse).Topics[0].Partitions
+	if got[0].AcknowledgeErrorCode != 121 || got[1].AcknowledgeErrorCode != 0 || got[1].ErrorCode != 121 {
+		t.Errorf("%+v", got)
+	}
+}
+
 func FuzzKafkaFrames(f *testing.F) {
 	req := kmsg.NewPtrProduceRequest()
 	req.Version = 11

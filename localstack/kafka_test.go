@@ -53,6 +53,10 @@ func produce(t *testing.T, cl *kgo.Client, topic, value string) error {
 func logEnd(t *testing.T, cl *kgo.Client, topic string) int64 {
 	t.Helper()
 	ends, err := kadm.NewClient(cl).ListEndOffsets(t.Context(), topic)
+	// After a restart the client may have more dead connections than it tries for metadata.
+	for tries := 0; err != nil && tries < 3; tries++ {
+		ends, err = kadm.NewClient(cl).ListEndOffsets(t.Context(), topic)
+	}
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -56,6 +56,9 @@ func refuseAll(resp, req reflect.Value, code int64) bool {
 	if inner {
 		return true
 	}
+	if acks, answer := req.FieldByName("AcknowledgementBatches"), resp.FieldByName("AcknowledgeErrorCode"); acks.IsValid() && answer.IsValid() && acks.Len() > 0 {
+		answer.SetInt(code) // those that travel with a fetch have an answer of their own
+	}
 	if field := resp.FieldByName("ErrorCode"); field.IsValid() && field.CanInt() {
 		field.SetInt(code)
 		return true
