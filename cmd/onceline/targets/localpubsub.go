@@ -19,7 +19,7 @@ func localPubSub(p Progress) []conformance.Target {
 	return []conformance.Target{
 		pubsubEmulator(one, pubsubTarget(), "", lateAck, keptByHolder),
 		pubsubEmulator(one, pubsubExactlyOnceTarget(), "?exactly-once=true"),
-		long(pubsubEmulatorOrdered(one)),
+		pubsubEmulatorOrdered(one),
 	}
 }
 
