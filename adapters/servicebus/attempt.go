@@ -48,7 +48,7 @@ type place uint32
 const (
 	elsewhere place = 0
 	handing   place = 1 << iota // a message is handed to the link
-	disposing                   // a disposition has been written, its answer is waited for
+	disposing                   // a disposition is written, or its answer is waited for
 	asking                      // a request to the management link
 	sleeping                    // between two attempts
 	opening                     // a session or link is to be answered
@@ -188,6 +188,10 @@ func (as *attempts) call(call func(context.Context) error) (*attempt, error) {
 
 func (a *attempt) has(p place) bool { return place(a.marks.Load())&p != 0 }
 
+// twice reports whether the SDK may have sent a settle once more, to the management link:
+// after a disposition, or after a request whose link it has made anew.
+func (a *attempt) twice() bool { return a.has(asking) && a.has(disposing|opening) }
+
 // Done implements context.Context.
 //
 //go:noinline
@@ -248,8 +252,13 @@ func (a *attempt) Err() error {
 	return err
 }
 
-// Deadline implements context.Context.
+// Deadline implements context.Context. It is the library's last question before it writes
+// a frame, and the only sign of a disposition whose link ends right then (SB-F-58): that
+// is the frame which a settle writes before it has waited for anything.
 func (a *attempt) Deadline() (time.Time, bool) {
+	if a.marks.Load() == 0 && caller() == writing {
+		a.marks.Or(uint32(disposing))
+	}
 	if a.accepts && caller() == accepting {
 		return a.Context.Deadline()
 	}

@@ -198,7 +198,7 @@ func (r *receiver) terminal(ctx context.Context, as *attempts, op *driver.Op, h 
 // failed is what comes after a settle over the link failed.
 func (r *receiver) failed(ctx context.Context, as *attempts, op *driver.Op, h *held, a *attempt, err error) {
 	switch {
-	case kindOf(err) == broker.ErrLeaseLost && a.has(disposing) && a.has(asking):
+	case kindOf(err) == broker.ErrLeaseLost && a.twice():
 		// The first was sent and had no answer, the second one says lost, as it
 		// does if the first was taken (SB-F-16).
 		r.unanswered(op, err)
@@ -212,7 +212,7 @@ func (r *receiver) failed(ctx context.Context, as *attempts, op *driver.Op, h *h
 	case ctx.Err() != nil:
 		r.conclude(op, doubtful, broker.ErrUnavailable, context.Cause(ctx))
 	case h.box.session != nil:
-		r.examine(ctx, op, h, doubtful, op.Again || a.has(disposing) && a.has(asking), err)
+		r.examine(ctx, op, h, doubtful, op.Again || a.twice(), err)
 	default:
 		r.tell(ctx, as, op, h, doubtful)
 	}
@@ -269,7 +269,7 @@ func cut(s string, n int) string {
 
 // byToken makes a call with a receiver whose management link works: one that
 // takes no messages, made anew where its connection is gone. sent says that a
-// call before the last may have taken effect.
+// request before the last may have taken effect.
 func (r *receiver) byToken(ctx context.Context, as *attempts, call func(context.Context, *azservicebus.Receiver) error) (sent bool, err error) {
 	for try := range reopenTries {
 		if try > 0 && !sleep.For(ctx, reopenWait) {
@@ -284,6 +284,7 @@ func (r *receiver) byToken(ctx context.Context, as *attempts, call func(context.
 		}
 		var a *attempt
 		a, err = as.call(func(ctx context.Context) error { return call(ctx, in) })
+		sent = sent || a.twice()
 		if err == nil || kindOf(err) != broker.ErrUnavailable {
 			return sent, err
 		}
