@@ -1,8 +1,8 @@
 // Package fault is the vocabulary of injected faults, which all emulators share:
 // what happens to which requests, how often, and what the broker made of them.
 //
-// Users inject through an emulator. The methods of [Set], and [Injection.Take] and
-// [Injection.Answered], are for the emulators themselves.
+// Users inject through an emulator. The methods of [Set], and [Injection.Take],
+// [Injection.Hold] and [Injection.Answered], are for the emulators themselves.
 package fault
 
 import (
@@ -10,6 +10,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/onceline/onceline/localstack/clock"
 )
 
 // Op is a class of protocol operations that a [Fault] strikes. The classes are
@@ -162,7 +164,8 @@ type Injection struct {
 
 	mu       sync.Mutex
 	changed  chan struct{} // closed and replaced when a counter moves
-	hits     int
+	taken    int           // hits that are claimed
+	hits     int           // and those that are counted
 	applied  int
 	rejected int
 	removed  bool
@@ -176,7 +179,8 @@ func (i *Injection) Fault() Fault { return i.fault }
 // returns the same error at once.
 func (i *Injection) Err() error { return i.err }
 
-// Hits returns the number of requests struck so far.
+// Hits returns the number of requests struck so far. The [Delay] of each runs
+// already: to move the emulator's clock by that much ends it.
 func (i *Injection) Hits() int { i.mu.Lock(); defer i.mu.Unlock(); return i.hits }
 
 // Applied returns how many struck requests the broker is known to have applied.
@@ -233,19 +237,36 @@ func (i *Injection) Remove() {
 // Take claims one hit. It is false when the fault is used up or removed.
 func (i *Injection) Take() bool {
 	i.mu.Lock()
-	if i.removed || i.fault.Times > 0 && i.hits >= i.fault.Times {
+	if i.removed || i.fault.Times > 0 && i.taken >= i.fault.Times {
 		i.mu.Unlock()
 		return false
 	}
-	i.hits++
-	last := i.hits == i.fault.Times
-	i.signal()
+	i.taken++
+	last := i.taken == i.fault.Times
+	if !i.countsWhenHeld() {
+		i.hits++
+		i.signal()
+	}
 	i.mu.Unlock()
 	if last {
 		i.set.drop(i)
 	}
 	return true
 }
+
+// Hold calls f when the [Delay] of a request that was struck is over by c, as
+// [clock.Clock.AfterFunc] does. In a set that is Clocked it counts the hit.
+func (i *Injection) Hold(c *clock.Clock, f func()) *clock.Timer {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if i.countsWhenHeld() {
+		i.hits++
+		i.signal()
+	}
+	return c.AfterFunc(i.fault.Delay, f)
+}
+
+func (i *Injection) countsWhenHeld() bool { return i.fault.Kind == Delay && i.set.Clocked }
 
 // Answered records the broker's response to a struck request, or for Delay that
 // the request has gone on.

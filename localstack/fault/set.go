@@ -9,6 +9,11 @@ import (
 // all methods are safe for concurrent use. Asking it costs one atomic load while
 // nothing is armed, for it is asked about every request.
 type Set struct {
+	// Clocked says that the emulator's delays go by a clock that can be moved, each
+	// through [Injection.Hold]. Their hits are counted there and no sooner, or who waits
+	// for a hit could move the clock before the delay begins. It is set before any use.
+	Clocked bool
+
 	list atomic.Pointer[[]*Injection]
 	mu   sync.Mutex // serialises writers
 }

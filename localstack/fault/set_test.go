@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/internal/bubbletest"
+	"github.com/onceline/onceline/localstack/clock"
 	"github.com/onceline/onceline/localstack/fault"
 )
 
@@ -124,6 +125,32 @@ func TestWait(t *testing.T) {
 		never := s.Inject(fault.Fault{Op: fault.Settle, Kind: fault.Cut}, nil)
 		if err := never.WaitHit(ctx); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("waiting for what never comes: %v", err)
+		}
+	})
+}
+
+// Who waits for a hit and moves the clock once ends the delay, however long the emulator
+// takes from the strike to the timer.
+func TestDelayRunsAtItsHit(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		c := clock.New()
+		defer c.Close()
+		s := fault.Set{Clocked: true}
+		i := s.Inject(fault.Fault{Kind: fault.Delay, Delay: time.Hour, Times: 1}, nil)
+		go func() {
+			if i.WaitHit(t.Context()) == nil {
+				c.Advance(time.Hour)
+			}
+		}()
+		struck := s.Strike(fault.Publish.Ops(), "", nil)
+		if i.Take() {
+			t.Error("a second hit before the first is held")
+		}
+		synctest.Wait()
+		struck.Hold(c, func() { struck.Answered(true) })
+		synctest.Wait()
+		if i.Hits() != 1 || i.Applied() != 1 {
+			t.Errorf("%d hits, %d applied", i.Hits(), i.Applied())
 		}
 	})
 }

@@ -61,12 +61,7 @@ func TestFaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.none(sub, "held back")
-	for i.Applied() == 0 { // the hit is counted before its timer is set
-		r.advance(time.Hour)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		_ = i.WaitApplied(ctx) // if not, the clock moves again
-		cancel()
-	}
+	r.advance(time.Hour)
 	if err := <-errs; err != nil {
 		t.Error(err)
 	}

@@ -174,7 +174,7 @@ func cut(ctx context.Context) {
 // delay waits by the server's clock.
 func (s *Server) delay(ctx context.Context, i *fault.Injection) error {
 	due := make(chan struct{})
-	t := s.clock.AfterFunc(i.Fault().Delay, func() { close(due) })
+	t := i.Hold(s.clock, func() { close(due) })
 	defer t.Stop()
 	select {
 	case <-due:

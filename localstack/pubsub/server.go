@@ -72,7 +72,7 @@ const maxRequest = 20 << 20
 // New returns a server without topics. It serves nothing until Serve is called.
 func New(opts ...Option) *Server {
 	s := &Server{
-		clock: clock.New(), conns: map[*conn]struct{}{},
+		clock: clock.New(), faults: fault.Set{Clocked: true}, conns: map[*conn]struct{}{},
 		topics: map[string]*topic{}, subs: map[string]*subscription{}, snapshots: map[string]*snapshot{},
 		nextID: uint64(time.Now().UnixMilli()) * 1000, // differs from one server to the next, as the service's never repeat
 	}

@@ -123,7 +123,7 @@ func (c *conn) cutAfterWords() {
 func (ch *channel) hold(inj *fault.Injection, apply func() *exception) {
 	s := ch.c.s
 	ch.held = true
-	s.clock.AfterFunc(inj.Fault().Delay, func() {
+	inj.Hold(s.clock, func() {
 		s.enter(func() {
 			if ch.closed || ch.c.state == ended {
 				return
@@ -223,7 +223,7 @@ func (c *conn) suffer(inj *fault.Injection, apply func()) {
 		c.muted = false
 		inj.Answered(true)
 	case fault.Delay:
-		c.s.clock.AfterFunc(f.Delay, func() {
+		inj.Hold(c.s.clock, func() {
 			c.s.enter(func() {
 				if c.state != ended {
 					apply()

@@ -99,8 +99,8 @@ func WithVHosts(names ...string) Option {
 // that somebody else owns and closes. The default is a clock of its own.
 func WithClock(c *clock.Clock) Option { return func(s *settings) { s.clock = c } }
 
-// WithFaults takes faults from a set that it shares with another server. The
-// default is a set of its own.
+// WithFaults takes faults from a set that it shares with another server, and that
+// should be Clocked. The default is a set of its own.
 func WithFaults(set *fault.Set) Option { return func(s *settings) { s.faults = set } }
 
 // WithStreams hands connections of other protocols to h. Without it they are
@@ -170,7 +170,7 @@ func newSettings(options []Option) settings {
 		s.clock, s.ownClock = clock.New(), true
 	}
 	if s.faults == nil {
-		s.faults = new(fault.Set)
+		s.faults = &fault.Set{Clocked: true}
 	}
 	return s
 }

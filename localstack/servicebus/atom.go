@@ -66,7 +66,7 @@ func (s *Server) atomFault(inj *fault.Injection, w http.ResponseWriter, hr *http
 		inj.Answered(s.administer(r).status < 300)
 	case fault.Delay:
 		due := make(chan struct{})
-		t := s.clock.AfterFunc(f.Delay, func() { close(due) })
+		t := inj.Hold(s.clock, func() { close(due) })
 		select {
 		case <-due:
 			inj.Answered(true)

@@ -73,7 +73,7 @@ func (s *Server) carryOut(inj *fault.Injection, c *conn, apply func(now time.Tim
 	case fault.Delay:
 		paused := make(chan struct{})
 		c.paused = paused
-		s.clock.AfterFunc(f.Delay, func() {
+		inj.Hold(s.clock, func() {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			defer close(paused)

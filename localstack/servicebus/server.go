@@ -68,7 +68,7 @@ func TLS(config *tls.Config) Option { return func(s *Server) { s.tls = config } 
 // New returns a server without entities. Close it.
 func New(options ...Option) *Server {
 	s := &Server{
-		clock: clock.New(), keys: map[string]string{}, maxSize: StandardSize,
+		clock: clock.New(), faults: fault.Set{Clocked: true}, keys: map[string]string{}, maxSize: StandardSize,
 		queues: map[string]*queue{}, topics: map[string]*topic{},
 		conns: map[*conn]struct{}{}, raw: map[net.Conn]struct{}{}, listeners: map[net.Listener]struct{}{},
 	}

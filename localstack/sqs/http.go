@@ -150,7 +150,7 @@ func (s *Server) strike(c *call, in *request, apply func() *apiError) (verdict, 
 	case fault.Error:
 		return verdict{cut: f.Cut}, injected(f.Code)
 	case fault.Delay:
-		if !s.sleep(c, f.Delay) {
+		if !s.sleep(c, i) {
 			return verdict{lost: true, cut: true}, nil
 		}
 		i.Answered(true)
@@ -197,10 +197,10 @@ func (c *call) hold() {
 	}
 }
 
-// sleep waits by the server's clock; false when the client has gone first.
-func (s *Server) sleep(c *call, d time.Duration) bool {
+// sleep waits out a delay by the server's clock; false when the client has gone first.
+func (s *Server) sleep(c *call, i *fault.Injection) bool {
 	over := make(chan struct{})
-	t := s.clock.AfterFunc(d, func() { close(over) })
+	t := i.Hold(s.clock, func() { close(over) })
 	defer t.Stop()
 	select {
 	case <-over:

@@ -87,6 +87,7 @@ func New(options ...Option) *Server {
 		region: "us-east-1", account: "000000000000",
 		inFlightLimit: 120_000, backlogLimit: 120_000,
 		clock:   clock.New(),
+		faults:  fault.Set{Clocked: true},
 		queues:  map[string]*queue{},
 		deleted: map[string]int64{},
 		cut:     make(chan struct{}),

@@ -128,7 +128,7 @@ func (c *conn) struck(f *frame, do act, i *fault.Injection) bool {
 		i.Answered(ok)
 	case fault.Delay:
 		ring := make(chan struct{})
-		t := s.clock.AfterFunc(what.Delay, func() { close(ring) })
+		t := i.Hold(s.clock, func() { close(ring) })
 		c.wake()
 		select {
 		case <-ring:

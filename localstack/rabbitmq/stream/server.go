@@ -92,6 +92,7 @@ func New(opts ...Option) *Server {
 	s := &Server{
 		opts:      options{heartbeat: time.Minute, frameMax: 1 << 20, version: "4.1.0"},
 		clock:     clock.New(),
+		faults:    fault.Set{Clocked: true},
 		streams:   map[key]*stream{},
 		groups:    map[groupKey]*group{},
 		conns:     map[*conn]struct{}{},
