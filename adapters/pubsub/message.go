@@ -125,7 +125,7 @@ func putHeaders(a map[string]string, hs broker.Headers) {
 	for i := range hs {
 		name, value := hs[i].Key, hs[i].Value
 		switch {
-		case letterOf(name):
+		case driver.IsMark(name):
 			put(a, name, value) // read back by its name, behind the others
 		case !native(name) || !textual(value) || len(a)-before >= maxNative:
 			exact = false
@@ -164,11 +164,6 @@ func envelope(a map[string]string) string {
 		}
 	}
 	return s
-}
-
-// letterOf reports whether a header marks a dead letter.
-func letterOf(name string) bool {
-	return name == driver.HeaderReason || name == driver.HeaderSource || name == driver.HeaderAttempts
 }
 
 // native reports whether a header may travel as an attribute of its own name:
@@ -225,7 +220,7 @@ func headers(a map[string]string) broker.Headers {
 	var list broker.Headers
 	if s := envelope(a); s != "" {
 		if hs, err := driver.DecodeHeaders(s); err == nil {
-			list = slices.DeleteFunc(hs, func(h broker.Header) bool { return letterOf(h.Key) })
+			list = driver.Unmarked(hs)
 		}
 	}
 	if list == nil {

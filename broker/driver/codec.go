@@ -30,12 +30,15 @@ const (
 	HeaderAttempts = "onceline-dead-letter-attempts" // how often it was delivered
 )
 
+// IsMark reports whether a header of this name marks a dead letter.
+func IsMark(name string) bool {
+	return name == HeaderReason || name == HeaderSource || name == HeaderAttempts
+}
+
 // Unmarked takes the marks of an earlier death out of hs, in place: they would be found
 // before those of the next.
 func Unmarked(hs broker.Headers) broker.Headers {
-	return slices.DeleteFunc(hs, func(h broker.Header) bool {
-		return h.Key == HeaderReason || h.Key == HeaderSource || h.Key == HeaderAttempts
-	})
+	return slices.DeleteFunc(hs, func(h broker.Header) bool { return IsMark(h.Key) })
 }
 
 // hashPrefix marks a hashed ID. An ID that begins with it is always hashed, so

@@ -171,7 +171,7 @@ func reserved(key string) bool {
 	if len(key) < len(broker.ReservedPrefix) || !strings.EqualFold(key[:len(broker.ReservedPrefix)], broker.ReservedPrefix) {
 		return false
 	}
-	return key != HeaderReason && key != HeaderSource && key != HeaderAttempts
+	return !IsMark(key)
 }
 
 func (p *publisher) Close(ctx context.Context) error {
