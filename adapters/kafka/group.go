@@ -202,14 +202,14 @@ func (r *groupReceiver) note(fetches kgo.Fetches, slab []entry) error {
 				entries := slab[:len(p.Records)]
 				slab = slab[len(p.Records):]
 				part := r.parts[p.Partition]
+				if part != nil && part.first < 0 {
+					part.first = p.Records[0].Offset // also of strays, which restart goes back to
+				}
 				if part == nil || part.ended {
 					failed = r.stray(failed, part)
 					continue
 				}
 				part.queue.grow(len(p.Records))
-				if part.first < 0 {
-					part.first = p.Records[0].Offset
-				}
 				for n := range entries {
 					e := &entries[n]
 					e.part = part

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -66,6 +67,41 @@ func TestGroupAsksAfterASilence(t *testing.T) {
 			b.begin(time.Now().Add(-2 * time.Minute))
 			wantStates(t, settle(t, r, c.action, ds[1]), broker.LeaseLost)
 		})
+	}
+}
+
+// A member that knows it is thrown out drops what it still fetches. If it learns the rest
+// from a join, franz-go goes on behind that: also where the partition has no committed
+// offset, and had no record until then.
+func TestGroupGoesBackToWhatItDropped(t *testing.T) {
+	t.Parallel()
+	k, _ := cluster(t, 2)
+	conn := dial(t, k, func(o *Options) { o.Session = time.Minute })
+	p := openPublisher(t, conn, "t")
+	publish(t, p, broker.Message{ID: "held", Key: "a"})
+	r := openReceiver(t, conn, "t/g")
+	var member *kgo.Client
+	r.As(&member)
+	held := receive(t, r, 1)
+
+	evict(t, conn, r, "g")
+	beatsOf(t, r).begin(time.Now().Add(-2 * time.Minute))
+	wantStates(t, settle(t, r, broker.Extend, held...), broker.LeaseLost)
+	publish(t, p, broker.Message{ID: "dropped", Key: "d"})
+	if k.PartitionInfo("t", 0).HighWatermark != 1 {
+		t.Fatal("both keys are of one partition")
+	}
+	var again []broker.Delivery // at once, if a heartbeat has told it meanwhile
+	eventually(t, "a poll of both partitions", func() bool {
+		again = append(again, tryReceive(t, r, 2, 10*time.Millisecond)...)
+		return len(member.UncommittedOffsets()["t"]) == 2
+	})
+
+	member.ForceRebalance()
+	got := ids(append(again, receive(t, r, 2-len(again))...))
+	slices.Sort(got)
+	if want := []string{"dropped", "held"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
