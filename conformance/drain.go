@@ -27,7 +27,7 @@ func (b *Bench) Copies(ctx context.Context, p broker.Publisher, r broker.Receive
 // drain is what Copies does; each is called with all that comes but the last message,
 // and complete says whether all that is expected has come.
 func (b *Bench) drain(ctx context.Context, p broker.Publisher, r broker.Receiver, each func(d *broker.Delivery), complete func() bool) error {
-	last, came := b.Message(), false
+	last, came, others := b.Message(), false, 0
 	if _, err := b.MustPublish(ctx, p, last); err != nil {
 		return err
 	}
@@ -67,11 +67,12 @@ func (b *Bench) drain(ctx context.Context, p broker.Publisher, r broker.Receiver
 				came = true
 				continue
 			}
+			others++
 			each(&ds[i])
 		}
 	}
 	if !came {
-		return fmt.Errorf("the last message %q never came", last.ID)
+		return fmt.Errorf("the last message %q never came; other deliveries: %d", last.ID, others)
 	}
 	return nil
 }

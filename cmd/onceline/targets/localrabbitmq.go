@@ -116,8 +116,8 @@ func onRabbitMQ(s *sharedServer[*localstack.RabbitMQServer], t conformance.Targe
 }
 
 // warmStreams makes a cluster's first stream, and with it the coordinator of all. A node
-// of 4.2 that was killed right after that had no stream available when it was back; so
-// the coordinator gets the time that a young queue needs (RMQ-F-42).
+// of 4.2 that was killed right after that had no stream available when it was back. Why
+// isn't known; it helps to give the coordinator the time that a young queue needs.
 func warmStreams(ctx context.Context, i *conformance.Instance) error {
 	c, err := i.Open(ctx)
 	if err != nil {
