@@ -123,10 +123,7 @@ func (b *Bench) Ensure(ctx context.Context, change func(*broker.Entity)) (broker
 	if err != nil {
 		return nil, err
 	}
-	e := b.Entity
-	if b.Target.WishLease {
-		e.Lease = b.Target.Lease
-	}
+	e := b.plain(b.Entity)
 	if change != nil {
 		change(&e)
 	}
@@ -136,13 +133,40 @@ func (b *Bench) Ensure(ctx context.Context, change func(*broker.Entity)) (broker
 		b.Note("Ensure is tried again: %v", err)
 		err = c.Ensure(ctx, e)
 	}
+	if errors.Is(err, broker.ErrUnsupported) && b.Target.WishLease && (change == nil || b.refusesLease(ctx, c)) {
+		// Not wrapped: a probe would take it for the answer to its own wish.
+		return nil, fmt.Errorf("ensure %s: the target's lease can't be wished for: %v", e.Topic, err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("ensure %s: %w", e.Topic, err)
 	}
+	b.made(e)
+	return c, nil
+}
+
+// plain is e with what all probes wish.
+func (b *Bench) plain(e broker.Entity) broker.Entity {
+	if b.Target.WishLease {
+		e.Lease = b.Target.Lease
+	}
+	return e
+}
+
+// refusesLease reports whether an entity is unsupported without any wish of the probe.
+func (b *Bench) refusesLease(ctx context.Context, c broker.Conn) bool {
+	e := b.plain(b.Instance.entity(b.name + "plain"))
+	err := c.Ensure(ctx, e)
+	if err == nil {
+		b.made(e)
+	}
+	return errors.Is(err, broker.ErrUnsupported)
+}
+
+// made notes an entity that is to be deleted at the end.
+func (b *Bench) made(e broker.Entity) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.ensured = append(b.ensured, e)
-	return c, nil
 }
 
 // Publisher opens a publisher for the probe's topic on c.

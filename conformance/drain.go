@@ -37,6 +37,9 @@ func (b *Bench) drain(ctx context.Context, p broker.Publisher, r broker.Receiver
 	}
 	var slowest time.Duration // that something was waited for
 	deadline := time.Now().Add(b.Target.busy() + 2*time.Second + b.Target.SlowStart)
+	if b.Target.Exclusive && b.Instance.Advance == nil { // a consumer that was killed may hold all up
+		deadline = deadline.Add(b.Target.Session)
+	}
 	for {
 		within := time.Until(deadline)
 		switch {

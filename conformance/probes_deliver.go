@@ -327,7 +327,7 @@ func probeDeadLetter(ctx context.Context, b *Bench) error {
 	if err := e.conn.Ensure(ctx, dead); err != nil {
 		return fmt.Errorf("ensure %s: %w", dead.Topic, err)
 	}
-	b.ensured = append(b.ensured, dead)
+	b.made(dead)
 	letters, err := e.conn.OpenReceiver(ctx, dead.Subscription)
 	if err != nil {
 		return err

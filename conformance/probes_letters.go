@@ -32,9 +32,7 @@ func (b *Bench) withLetters(ctx context.Context, limits ...int) (e ends, letters
 	if err := e.conn.Ensure(ctx, dead); err != nil {
 		return e, nil, fmt.Errorf("ensure %s: %w", dead.Topic, err)
 	}
-	b.mu.Lock()
-	b.ensured = append(b.ensured, dead)
-	b.mu.Unlock()
+	b.made(dead)
 	letters, err = e.conn.OpenReceiver(ctx, dead.Subscription)
 	return e, letters, err
 }

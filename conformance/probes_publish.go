@@ -72,13 +72,15 @@ func probeDurable(ctx context.Context, b *Bench) error {
 // probeBatchLimit is the largest body that a probe is ready to send, bytes.
 const probeBatchLimit = 32 << 20
 
+// smallLimit is the limit of a body's size that probes wish for, bytes.
+const smallLimit = 4096
+
 // limited is ends with a small limit of the body's size, or with the broker's own
 // where none can be wished for; 0 if that is unknown.
 func (b *Bench) limited(ctx context.Context) (ends, int, error) {
-	const limit = 4096
-	e, err := b.ends(ctx, func(w *broker.Entity) { w.MaxBody = limit })
+	e, err := b.ends(ctx, func(w *broker.Entity) { w.MaxBody = smallLimit })
 	if !errors.Is(err, broker.ErrUnsupported) {
-		return e, limit, err
+		return e, smallLimit, err
 	}
 	b.Note("no limit of the body's size can be set (%v): the broker's own is taken", err)
 	if e, err = b.ends(ctx, nil); err != nil {
@@ -122,8 +124,13 @@ func probeBatch(ctx context.Context, b *Bench) error {
 	if err != nil {
 		return err
 	}
-	if copies[ms[2].ID] > 0 {
-		return fmt.Errorf("a body of %d bytes was taken where the limit is %d", len(ms[2].Body), limit)
+	switch size := len(ms[2].Body); {
+	case copies[ms[2].ID] > 0 && limit == smallLimit:
+		return fmt.Errorf("a body of %d bytes was taken where the limit is %d", size, limit)
+	case copies[ms[2].ID] > 0:
+		b.unverifiable(fmt.Sprintf("the broker took a body of %d bytes, so no message was bad: its limit is beyond the adapter's, %d", size, limit),
+			boundary.PublishBatchPartial, boundary.PublishBatchAtomic)
+		return nil
 	}
 	stored, honest := 0, true
 	for i := range ms {

@@ -98,7 +98,7 @@ func probeMissingEntity(ctx context.Context, b *Bench) error {
 	}
 	switch known := errors.Is(why, broker.ErrNotFound) || errors.Is(why, broker.ErrUnroutable); {
 	case verdict.OK():
-		b.ensured = append(b.ensured, b.Entity) // to be removed
+		b.made(b.Entity)
 		b.Answer(boundary.PublishMissingEntity, boundary.Created, "a message to a topic that nobody made is %s", verdict)
 	case took >= answerWithin:
 		b.Answer(boundary.PublishMissingEntity, boundary.Hangs, "no answer within %s: %v", answerWithin, why)

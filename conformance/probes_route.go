@@ -77,9 +77,7 @@ func (b *Bench) besideFull(ctx context.Context, e ends) (broker.Receiver, error)
 	if err != nil {
 		return nil, fmt.Errorf("a second subscription that is full: %w", err)
 	}
-	b.mu.Lock()
-	b.ensured = append(b.ensured, broker.Entity{Topic: b.Entity.Topic, Subscription: name})
-	b.mu.Unlock()
+	b.made(broker.Entity{Topic: b.Entity.Topic, Subscription: name})
 	r, err := e.conn.OpenReceiver(ctx, name)
 	if err != nil {
 		return nil, fmt.Errorf("receive from the second subscription: %w", err)

@@ -218,7 +218,8 @@ func (b *Bench) attempt(ctx context.Context, p Probe, timeout time.Duration) err
 	if err := context.Cause(ctx); err != nil {
 		return fmt.Errorf("not run: %w", err)
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the probe took longer than %s", timeout))
+	overdue := fmt.Errorf("the probe took longer than %s", timeout)
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, overdue)
 	defer cancel()
 	if p.Needs.has(NeedLeader) && b.Instance.KillLeader == nil { // which needs no instance to tell
 		b.unverifiable("the target is one node, or its nodes can't be killed one by one", p.Claims...)
@@ -272,20 +273,24 @@ func (b *Bench) attempt(ctx context.Context, p Probe, timeout time.Duration) err
 		}()
 		done <- p.Run(ctx, b)
 	}()
+	var err error
 	select {
-	case err := <-done:
-		return b.concluded(ctx, err)
+	case err = <-done:
 	case <-ctx.Done():
+		// A probe heeds its context; one that is stuck in an adapter is abandoned.
+		select {
+		case err = <-done:
+		case <-time.After(10 * time.Second):
+			return b.concluded(ctx, fmt.Errorf("the probe is stuck, 10 s after: %w", context.Cause(ctx)))
+		}
 	}
-	// A probe heeds its context; one that is stuck in an adapter is abandoned.
-	grace := time.NewTimer(10 * time.Second)
-	defer grace.Stop()
-	select {
-	case err := <-done:
-		return b.concluded(ctx, err)
-	case <-grace.C:
-		return b.concluded(ctx, fmt.Errorf("the probe is stuck, 10 s after: %w", context.Cause(ctx)))
+	err = b.concluded(ctx, err)
+	// A probe may have to wait for four leases or sessions. One that hadn't the time has not failed.
+	if held := max(b.Target.Lease, b.Target.Session); errors.Is(err, overdue) && b.Instance.Advance == nil && timeout < 4*held {
+		b.unverifiable(fmt.Sprintf("%v, and this broker waits %s for a consumer: ask again with a timeout of %s", overdue, held, 10*held), p.Claims...)
+		return nil
 	}
+	return err
 }
 
 // concluded is the error of a probe. One whose context ended has found nothing

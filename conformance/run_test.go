@@ -110,6 +110,36 @@ func TestProbeIsBounded(t *testing.T) {
 	})
 }
 
+// A probe whose time was too short for the broker's leases can't tell; any other failure is one.
+func TestProbeWithoutTimeForTheLease(t *testing.T) {
+	wait := func(ctx context.Context, b *Bench) error {
+		<-ctx.Done()
+		b.Answer(boundary.SettleAnswer, boundary.Never, "nothing came")
+		return nil
+	}
+	for name, c := range map[string]struct {
+		target Target
+		clock  func(time.Duration)
+		run    func(context.Context, *Bench) error
+		want   report.Verdict
+		reason string
+	}{
+		"long lease":    {Target{Lease: time.Minute}, nil, wait, report.NotVerifiable, "a timeout of 10m0s"},
+		"long session":  {Target{Session: 45 * time.Second}, nil, wait, report.NotVerifiable, "waits 45s"},
+		"short lease":   {Target{Lease: 15 * time.Second}, nil, wait, report.Failed, "longer than 1m0s"},
+		"movable clock": {Target{Lease: time.Minute}, func(time.Duration) {}, wait, report.Failed, "longer than 1m0s"},
+		"broken":        {Target{Lease: time.Minute}, nil, func(context.Context, *Bench) error { return broker.ErrClosed }, report.Failed, "closed"},
+	} {
+		bubbletest.Run(t, func(t *testing.T) {
+			p := Probe{"made-up", claims(boundary.SettleAnswer), 0, c.run}
+			f := runProbe(t.Context(), &c.target, &Instance{Advance: c.clock}, p, Options{Timeout: time.Minute})[0]
+			if f.Verdict != c.want || f.Observed != "" || !strings.Contains(f.Reason, c.reason) {
+				t.Errorf("%s: %s, %q: %s", name, f.Verdict, f.Observed, f.Reason)
+			}
+		})
+	}
+}
+
 // TestProbeLeavesNothingBroken: however a probe ends, the network carries again and the
 // broker is up when the next one begins, by a time of their own.
 func TestProbeLeavesNothingBroken(t *testing.T) {
@@ -226,6 +256,18 @@ func TestEnsureAsksARealBrokerAgainThatIsAway(t *testing.T) {
 				t.Errorf("%+v: asked %d times; %s: %s", c, conn.asked, f.Verdict, f.Reason)
 			}
 		})
+	}
+}
+
+// A broker that refuses the target's own lease hasn't said that it keeps no order.
+func TestRefusedLeaseIsNoAnswer(t *testing.T) {
+	for wish, want := range map[bool]boundary.Answer{true: "", false: boundary.None} {
+		shared := &Instance{Open: func(context.Context) (broker.Conn, error) { return &unready{why: broker.ErrUnsupported}, nil }}
+		p := Probe{"order", claims(boundary.PublishOrderKey), 0, probePublishOrder}
+		f := runProbe(t.Context(), &Target{Lease: time.Second, WishLease: wish}, shared, p, Options{Timeout: time.Minute})[0]
+		if f.Observed != string(want) || strings.Contains(f.Reason, "lease") != wish {
+			t.Errorf("lease wished %t: %s, %q: %s", wish, f.Verdict, f.Observed, f.Reason)
+		}
 	}
 }
 

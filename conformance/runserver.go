@@ -125,6 +125,9 @@ func startCourse(ctx context.Context, t *Target, probes []Probe, o Options) *cou
 	found := *t
 	found.Boundary = t.Boundary.At(c.out.Versions[t.Broker])
 	found.Real = t.Real && !shared.Model
+	if t.Fit != nil {
+		t.Fit(&found, shared)
+	}
 	c.target, c.out.Of, c.out.Real = &found, found.Boundary.Of, found.Real
 	for _, p := range probes {
 		for _, id := range p.Claims {

@@ -62,9 +62,7 @@ func (b *Bench) ensureOn(ctx context.Context, c broker.Conn, name string) (broke
 	if err := c.Ensure(ctx, e); err != nil {
 		return e, fmt.Errorf("ensure %s: %w", e.Topic, err)
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.ensured = append(b.ensured, e)
+	b.made(e)
 	return e, nil
 }
 

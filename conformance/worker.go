@@ -131,7 +131,8 @@ func (w *worker) read(out io.Reader) {
 }
 
 func (w *worker) next(ctx context.Context, want string) (workerEvent, error) {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	// What it is to receive may still be of one that was killed.
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second+max(w.bench.Target.Lease, w.bench.Target.Session))
 	defer cancel()
 	select {
 	case e := <-w.events:

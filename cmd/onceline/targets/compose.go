@@ -15,10 +15,9 @@ import (
 // What the services of docker-compose.yml are configured for, beside what their URLs
 // say.
 const (
-	composeRabbitLease = 10 * time.Second // the node's timeout, which the URLs say too
-	composeStart       = 30 * time.Second
-	composeReached     = 2 * time.Second
-	composePatience    = 2 * time.Second
+	composeStart    = 30 * time.Second
+	composeReached  = 2 * time.Second
+	composePatience = 2 * time.Second
 )
 
 // Compose returns the targets on the services that docker-compose.yml brings up. One
@@ -47,14 +46,7 @@ func composeTarget(e compose.Endpoint) conformance.Target {
 	t.Name = e.Name + "-compose"
 	t.Kind, t.StartWithin, t.Stores = report.KindLocal, composeStart, Stores()
 	switch e.Service {
-	case "rabbitmq":
-		t.Real = true
-		if t.Exclusive { // streams, which have no lease
-			t.Session = rabbitSession
-		} else { // before 4.3 classic queues have the node's timeout too
-			t.Lease, t.WishLease, t.Session = composeRabbitLease, false, 0
-		}
-	case "nats":
+	case "rabbitmq", "nats":
 		t.Real = true
 	case "kafka":
 		t.Real = true

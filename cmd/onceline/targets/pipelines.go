@@ -115,7 +115,8 @@ func (r *piping) numbering() pipeline.Operator {
 
 func (r *piping) options() pipeline.Options {
 	o := pipeline.Options{Interval: r.Interval, MaxInput: r.Batch, CheckpointTimeout: r.Steps, RestartBudget: r.Away, Metric: r.Metric, Log: r.Log, StopTimeout: pipelineStop,
-		Backoff: broker.Backoff{Min: 10 * time.Millisecond, Max: 200 * time.Millisecond}}
+		// With KIP-848 the instance of one that was killed is taken for a whole session.
+		Restarts: 600, Backoff: broker.Backoff{Min: 10 * time.Millisecond, Max: 200 * time.Millisecond}}
 	if r.Rewind {
 		o.OnLoss = pipeline.RewindOnLoss
 	}

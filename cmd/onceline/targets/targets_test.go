@@ -1,10 +1,14 @@
 package targets_test
 
 import (
+	"context"
 	"errors"
+	"maps"
 	"os"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"go.uber.org/goleak"
 
@@ -12,8 +16,10 @@ import (
 	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/cmd/onceline/targets"
 	"github.com/onceline/onceline/conformance"
+	"github.com/onceline/onceline/conformance/report"
 	"github.com/onceline/onceline/internal/sidebyside"
 	"github.com/onceline/onceline/localstack"
+	"github.com/onceline/onceline/localstack/rabbitmq"
 )
 
 func TestMain(m *testing.M) {
@@ -133,5 +139,68 @@ func TestByURL(t *testing.T) {
 		if s := err.Error(); !strings.HasSuffix(s, "there are: kafka, nats, nats+tls, pubsub, rabbitmq, rabbitmq+tls, servicebus, sqs") || strings.Contains(s, "secret") {
 			t.Errorf("%q: %v", raw, err)
 		}
+	}
+}
+
+// What is waited for is what a broker does that nobody has configured for the suite.
+func TestTimesByURL(t *testing.T) {
+	t.Parallel()
+	type times struct {
+		lease, session time.Duration
+		wished         bool
+	}
+	for _, c := range []struct {
+		raw, release string
+		want         times
+	}{
+		{"rabbitmq://h", "3.10.8", times{lease: 30 * time.Minute}},
+		{"rabbitmq://h?consumer-timeout=2m", "3.10.8", times{lease: 2 * time.Minute}},
+		{"rabbitmq://h?consumer-timeout=5s", "4.3.0", times{lease: 5 * time.Second}},
+		{"rabbitmq://h", "3.12.0", times{lease: time.Minute, wished: true}},
+		{"rabbitmq://h?queue=classic", "3.10.8", times{lease: 30 * time.Minute}},
+		{"rabbitmq://h?queue=classic", "4.2.5", times{lease: time.Minute, wished: true}},
+		{"rabbitmq://h?queue=classic", "4.3.0", times{session: 30 * time.Second}},
+		{"rabbitmq://h?queue=classic", "", times{session: 30 * time.Second}},
+		{"rabbitmq://h?queue=stream&heartbeat=1s", "3.10.8", times{session: 3 * time.Second}},
+		{"kafka://h", "", times{session: 45 * time.Second}},
+		{"kafka://h?session=6s", "", times{session: 6 * time.Second}},
+	} {
+		target, err := targets.ByURL(c.raw)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if target.Fit != nil {
+			target.Fit(&target, &conformance.Instance{Versions: map[string]string{target.Broker: c.release}})
+		}
+		if got := (times{target.Lease, target.Session, target.WishLease}); got != c.want {
+			t.Errorf("%s of release %q: %+v, want %+v", c.raw, c.release, got, c.want)
+		}
+	}
+}
+
+// A RabbitMQ that takes no wish for a lease is asked without one; that it takes longer
+// bodies than the adapter does is no failure either.
+func TestOlderRabbitMQByURL(t *testing.T) {
+	t.Parallel()
+	e, err := localstack.StartRabbitMQ(t.Context(), rabbitmq.WithRelease(rabbitmq.V3))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = e.Close(context.Background()) })
+	target, err := targets.ByURL(e.URL())
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := map[string]report.Verdict{"settle.answer": report.Equal, "publish.batch.partial": report.NotVerifiable}
+	r, err := conformance.Run(t.Context(), target, conformance.Options{Claims: slices.Collect(maps.Keys(want))})
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := map[string]report.Verdict{}
+	for _, f := range r.Targets[0].Findings {
+		got[f.Claim] = f.Verdict
+	}
+	if !maps.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -89,11 +89,11 @@ func targetOf(scheme, raw string) (remote, error) {
 	case "rabbitmq", "rabbitmq+tls":
 		switch {
 		case is("queue", "classic"):
-			return remote{named(rabbitMQClassicTarget(), 0, 0), twoNames("/")}, nil
+			return remote{rabbitByURL(named(rabbitMQClassicTarget(), 0, 0), raw), twoNames("/")}, nil
 		case is("queue", "stream"):
-			return remote{named(rabbitMQStreamTarget(), 0, 0), twoNames("/")}, nil
+			return remote{rabbitByURL(named(rabbitMQStreamTarget(), 0, 0), raw), twoNames("/")}, nil
 		}
-		return remote{named(rabbitMQQuorumTarget(), time.Minute, 0), twoNames("/")}, nil
+		return remote{rabbitByURL(named(rabbitMQQuorumTarget(), rabbitShortestLease, 0), raw), twoNames("/")}, nil
 	case "nats", "nats+tls":
 		t := natsTarget("nats-url")
 		t.Boundary = natsBoundary(raw)
@@ -102,7 +102,9 @@ func targetOf(scheme, raw string) (remote, error) {
 		if is("mode", "share") {
 			return remote{kafkaShareTarget("kafka-share-url"), nil}, nil
 		}
-		return remote{kafkaGroupTarget("kafka-group-url"), nil}, nil
+		t := kafkaGroupTarget("kafka-group-url")
+		t.Session = duration(raw, "session", kafkaDefaultSession)
+		return remote{t, nil}, nil
 	}
 	return remote{}, fmt.Errorf("target: %w: scheme %q has no target", broker.ErrInvalid, scheme)
 }
@@ -112,10 +114,51 @@ func targetOf(scheme, raw string) (remote, error) {
 func named(t conformance.Target, lease, window time.Duration) conformance.Target {
 	t.Name += "-url"
 	t.Lease, t.WishLease, t.Window, t.Patience = lease, lease > 0, window, 2*time.Second
+	return t
+}
+
+// What brokers do where nobody has set them otherwise.
+const (
+	kafkaDefaultSession = 45 * time.Second
+	rabbitDefaultBeat   = 10 * time.Second // the adapter's
+	rabbitDefaultLease  = 30 * time.Minute
+	rabbitShortestLease = time.Minute // that RabbitMQ supports
+)
+
+// rabbitByURL gives a target the times of its URL. A queue's lease is a matter of the
+// release (RMQ-F-13): before 3.12 it is the nodes' timeout, from then on a queue can have
+// its own, and from 4.3 on classic queues have none.
+func rabbitByURL(t conformance.Target, raw string) conformance.Target {
 	if t.Session > 0 {
-		t.Session = 2 * time.Minute // missed heartbeats of the default, a minute
+		t.Session = rabbitSession / time.Second * duration(raw, "heartbeat", rabbitDefaultBeat)
+	}
+	if t.Exclusive { // a stream
+		return t
+	}
+	ofNodes := duration(raw, "consumer-timeout", rabbitDefaultLease)
+	t.Fit = func(t *conformance.Target, found *conformance.Instance) {
+		before := func(release ...int) bool {
+			var major, minor int
+			_, err := fmt.Sscanf(found.Versions["rabbitmq"], "%d.%d", &major, &minor)
+			return err == nil && slices.Compare([]int{major, minor}, release) < 0
+		}
+		switch {
+		case t.Lease == 0 && !before(4, 3):
+		case before(3, 12) || ofNodes < rabbitShortestLease:
+			t.Lease, t.WishLease, t.Session = ofNodes, false, 0
+		default:
+			t.Lease, t.WishLease, t.Session = rabbitShortestLease, true, 0
+		}
 	}
 	return t
+}
+
+// duration reads a parameter that is a time, if the URL has it.
+func duration(raw, name string, otherwise time.Duration) time.Duration {
+	if d, err := time.ParseDuration(parameter(raw, name)); err == nil && d > 0 {
+		return d
+	}
+	return otherwise
 }
 
 // parameter reads one parameter of a URL whose host may be a list.
