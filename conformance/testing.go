@@ -100,6 +100,10 @@ func Undeclared(b boundary.Boundary) (missing []boundary.Claim, wrong []string) 
 			wrong = append(wrong, fmt.Sprintf("%s: declares %q, none of %q", c.ID, e.Declared, c.Answers))
 		case e.Documented != "" && c.rank(e.Documented) < 0:
 			wrong = append(wrong, fmt.Sprintf("%s: documented %q, none of %q", c.ID, e.Documented, c.Answers))
+		case e.By != "" && e.By != boundary.ByAdapter && e.By != boundary.ByBroker:
+			wrong = append(wrong, fmt.Sprintf("%s: by %q, neither adapter nor broker", c.ID, e.By))
+		case e.By != "" && (e.Documented == "" || e.Documented == e.Declared):
+			wrong = append(wrong, fmt.Sprintf("%s: by the %s, and no other answer is documented", c.ID, e.By))
 		}
 	}
 	for _, id := range b.Claims() {

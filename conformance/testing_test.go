@@ -26,12 +26,15 @@ func TestUndeclared(t *testing.T) {
 	b := boundary.Boundary{Entries: map[boundary.Claim]boundary.Entry{
 		boundary.SettleAnswer:       {Declared: boundary.Sent, Documented: "gibberish"},
 		boundary.SettleFinal:        {Declared: "gibberish"},
+		boundary.PublishUnroutable:  {Declared: boundary.Refused, Documented: boundary.Lost, By: boundary.ByAdapter},
+		boundary.PublishOversize:    {Declared: boundary.RefusedUnsent, Documented: boundary.HarmsOthers, By: "gibberish"},
+		boundary.PublishAckDurable:  {Declared: boundary.Kept, Documented: boundary.Kept, By: boundary.ByBroker},
 		"settle.nonsense":           {Declared: boundary.Sent},
 		boundary.SettleStale:        {Declared: boundary.NotApplicable},
 		boundary.SettleLostResponse: {Declared: boundary.NotApplicable, Note: "acks have no answer"},
 	}}
 	missing, wrong := Undeclared(b)
-	if len(missing) != len(catalogue)-4 || len(wrong) != 4 {
+	if len(missing) != len(catalogue)-7 || len(wrong) != 6 {
 		t.Errorf("missing %d, wrong %q", len(missing), wrong)
 	}
 }

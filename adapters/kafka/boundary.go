@@ -19,15 +19,15 @@ func GroupBoundary() boundary.Boundary {
 		Note: "45 s by default; ?session= shortens it. Close gives back at once, except for a static member.",
 	}
 	e[boundary.DeliverRedeliverNackDelay] = boundary.Entry{
-		Declared: boundary.Honoured, Documented: boundary.Unsupported, Sources: []string{"KAF-F-36"},
+		Declared: boundary.Honoured, Documented: boundary.Unsupported, By: boundary.ByAdapter, Sources: []string{"KAF-F-36"},
 		Note: "The receiver redelivers by itself and holds the commit below. If it dies or loses the partition meanwhile, the next owner gets the message without the rest of the delay.",
 	}
 	e[boundary.DeliverAttempt] = boundary.Entry{
-		Declared: boundary.PerReceiver, Documented: boundary.None, Sources: []string{"KAF-F-36"},
+		Declared: boundary.PerReceiver, Documented: boundary.None, By: boundary.ByAdapter, Sources: []string{"KAF-F-36"},
 		Note: "Kafka doesn't count. The receiver does, from 1 after each rebalance and crash, so a message that kills its consumer never reaches MaxDeliveries: count in a store if that can happen.",
 	}
 	e[boundary.DeliverOrderKey] = boundary.Entry{
-		Declared: boundary.OverNack, Documented: boundary.UntilNack, Sources: []string{"KAF-F-36"},
+		Declared: boundary.OverNack, Documented: boundary.UntilNack, By: boundary.ByAdapter, Sources: []string{"KAF-F-36"},
 		Note: "With Entity.Ordered, which hands out one message of a key at a time. Without it, later messages of a nacked key wait too, but those already handed out don't.",
 	}
 	e[boundary.DeliverCancel] = boundary.Entry{
@@ -96,7 +96,7 @@ func ShareBoundary() boundary.Boundary {
 		Note: "Within about half a second, and it costs the message an attempt.",
 	}
 	e[boundary.DeliverDeadLetter] = boundary.Entry{
-		Declared: boundary.Moved, Documented: boundary.Dropped, Sources: []string{"KAF-F-42", "KAF-F-53"},
+		Declared: boundary.Moved, Documented: boundary.Dropped, By: boundary.ByAdapter, Sources: []string{"KAF-F-42", "KAF-F-53"},
 		Note: "The adapter copies, then accepts. At its own limit, ten at most, the broker drops a message: so many crashes in a row lose it.",
 	}
 	e[boundary.SettleAnswer] = boundary.Entry{

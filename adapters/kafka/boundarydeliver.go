@@ -63,7 +63,7 @@ func shareDelivery(e map[boundary.Claim]boundary.Entry) {
 		Note: "Entity.Ordered is refused; nothing waits for anything.",
 	}
 	e[boundary.DeliverDeadLetterAfterMax] = boundary.Entry{
-		Declared: boundary.Moved, Documented: boundary.Dropped, Sources: []string{"KAF-F-42", "KAF-F-50"},
+		Declared: boundary.Moved, Documented: boundary.Dropped, By: boundary.ByAdapter, Sources: []string{"KAF-F-42", "KAF-F-50"},
 		Note: "By the adapter, when a consumer that lives gets it once more. The broker drops it at its own limit, five by default: leave room between the two.",
 	}
 	e[boundary.DeliverClose] = boundary.Entry{

@@ -23,7 +23,7 @@ func groupLeases() map[boundary.Claim]boundary.Entry {
 		boundary.DeliverLeaseMax:      none,
 		boundary.DeliverLeaseClock:    none,
 		boundary.DeliverRedeliverNack: {
-			Declared: boundary.SameReceiver, Documented: boundary.Unsupported, Sources: []string{"KAF-F-30", "KAF-F-36"},
+			Declared: boundary.SameReceiver, Documented: boundary.Unsupported, By: boundary.ByAdapter, Sources: []string{"KAF-F-30", "KAF-F-36"},
 			Note: "The receiver delivers it again by itself, before later messages of its key, and holds the commit below. Nobody else can have it: a message that one process can't handle needs the dead letters, or another topic.",
 		},
 		boundary.DeliverRedeliverAfterAck: {
@@ -31,7 +31,7 @@ func groupLeases() map[boundary.Claim]boundary.Entry {
 			Note: "Confirmed is final, Pending is not. A group that stays empty for seven days loses its offsets and begins where a new one would.",
 		},
 		boundary.DeliverRedeliveredFlag: {
-			Declared: boundary.FalseFirst, Documented: boundary.None, Sources: []string{"KAF-F-36"},
+			Declared: boundary.FalseFirst, Documented: boundary.None, By: boundary.ByAdapter, Sources: []string{"KAF-F-36"},
 			Note: "What another member held comes as attempt 1, as a first delivery does. Look every message up in the dedup store.",
 		},
 		boundary.DeliverPush: noPush,

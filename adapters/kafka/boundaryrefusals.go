@@ -19,7 +19,7 @@ func refusals() map[boundary.Claim]boundary.Entry {
 			Note: "By the topic's retention. A group that begins at the end, as Kafka's own default is, doesn't get it.",
 		},
 		boundary.PublishOversize: {
-			Declared: boundary.RefusedUnsent, Documented: boundary.RefusedByBroker, Sources: []string{"KAF-F-12", "KAF-F-13"},
+			Declared: boundary.RefusedUnsent, Documented: boundary.RefusedByBroker, By: boundary.ByAdapter, Sources: []string{"KAF-F-12", "KAF-F-13"},
 			Note: "The broker's limit is on a batch as it is compressed; the adapter's is on the body.",
 		},
 		boundary.PublishMissingEntity: {

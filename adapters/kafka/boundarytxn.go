@@ -14,7 +14,7 @@ func groupTransactions(e map[boundary.Claim]boundary.Entry) map[boundary.Claim]b
 		Note: "Records and positions of one cluster. An ack in it is a position: what lies before it in its partition has to be settled too.",
 	}
 	e[boundary.TxnRewind] = boundary.Entry{
-		Declared: boundary.AtOnce, Documented: boundary.Never, Sources: []string{"KAF-F-16"},
+		Declared: boundary.AtOnce, Documented: boundary.Never, By: boundary.ByAdapter, Sources: []string{"KAF-F-16"},
 		Note: "The adapter hands them out again. Kafka's own clients go on behind them unless the application seeks back.",
 	}
 	e[boundary.TxnReadUncommitted] = boundary.Entry{

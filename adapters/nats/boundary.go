@@ -126,7 +126,7 @@ func Boundary() boundary.Boundary {
 				Note: "It costs the message an attempt.",
 			},
 			boundary.DeliverDeadLetter: {
-				Declared: boundary.Moved, Documented: boundary.KeptApart, Sources: []string{"NATS-F-23", "NATS-F-24"},
+				Declared: boundary.Moved, Documented: boundary.KeptApart, By: boundary.ByAdapter, Sources: []string{"NATS-F-23", "NATS-F-24"},
 				Note: "Moved by the adapter; the server only stops delivering. A message whose last lease ended is moved by the next Receive, so it needs a consumer that runs.",
 			},
 			boundary.SettleAnswer: {

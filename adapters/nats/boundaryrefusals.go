@@ -19,7 +19,7 @@ func refusals() map[boundary.Claim]boundary.Entry {
 			Note: "By the stream's limits. With interest retention it is lost.",
 		},
 		boundary.PublishOversize: {
-			Declared: boundary.RefusedUnsent, Documented: boundary.HarmsOthers, Sources: []string{"NATS-F-29", "NATS-F-123"},
+			Declared: boundary.RefusedUnsent, Documented: boundary.HarmsOthers, By: boundary.ByAdapter, Sources: []string{"NATS-F-29", "NATS-F-123"},
 			Note: "The server closes the connection of who sends more than max_payload, with all that is in flight on it; here nothing over the limit is sent.",
 		},
 		boundary.PublishMissingEntity: {

@@ -15,7 +15,7 @@ func refusals() map[boundary.Claim]boundary.Entry {
 			Declared: boundary.Lost, Documented: boundary.Lost, Sources: []string{"PS-F-120"},
 			Note: "Ensure the subscription before the first publish, or give the topic a retention of its own and seek.",
 		},
-		boundary.PublishOversize: {Declared: boundary.RefusedUnsent, Documented: boundary.RefusedByBroker, Sources: []string{"PS-F-05"}},
+		boundary.PublishOversize: {Declared: boundary.RefusedUnsent, Documented: boundary.RefusedByBroker, By: boundary.ByAdapter, Sources: []string{"PS-F-05"}},
 		boundary.PublishMissingEntity: {
 			Declared: boundary.Refused, Documented: boundary.Refused, Sources: []string{"PS-F-121"},
 			Note: "ErrNotFound when the publisher is opened.",

@@ -31,7 +31,7 @@ func BoundaryQuorum() boundary.Boundary {
 			Note: "The adapter rejects instead of nacking, for from 4.3 on a nack isn't counted.",
 		},
 		boundary.DeliverOrderKey: {
-			Declared: boundary.OverNack, Documented: boundary.UntilNack, Sources: []string{"RMQ-F-19", "RMQ-F-21", "RMQ-F-40"},
+			Declared: boundary.OverNack, Documented: boundary.UntilNack, By: boundary.ByAdapter, Sources: []string{"RMQ-F-19", "RMQ-F-21", "RMQ-F-40"},
 			Note: "With Entity.Ordered, by a single active consumer that holds one message at a time: all keys share one line. It isn't a fence: the next consumer may begin while the last one still works on a message. Without Ordered, what is given back comes behind all else.",
 		},
 		boundary.DeliverDeadLetter: {

@@ -93,7 +93,7 @@ func stream310() boundary.Earlier {
 				Note: both + " So no ack is late: it stores the offset, and is Confirmed.",
 			},
 			boundary.VendorSettleStale: {
-				Declared: boundary.ClaimedDone, Documented: boundary.TakesEffect, Sources: []string{"RMS-F-12", "RMS-F-14", "RMS-F-16"},
+				Declared: boundary.ClaimedDone, Documented: boundary.TakesEffect, By: boundary.ByAdapter, Sources: []string{"RMS-F-12", "RMS-F-14", "RMS-F-16"},
 				Note: "The broker takes any offset from anybody, a lower one too. It doesn't take the message from a receiver that has it.",
 			},
 			boundary.SettleNackStale: {

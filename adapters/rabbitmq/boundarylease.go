@@ -96,7 +96,7 @@ func streamLeases() map[boundary.Claim]boundary.Entry {
 		boundary.DeliverLeaseMax:      none,
 		boundary.DeliverLeaseClock:    none,
 		boundary.DeliverRedeliverNack: {
-			Declared: boundary.SameReceiver, Documented: boundary.Unsupported, Sources: []string{"RMS-F-10"},
+			Declared: boundary.SameReceiver, Documented: boundary.Unsupported, By: boundary.ByAdapter, Sources: []string{"RMS-F-10"},
 			Note: "The receiver delivers it again by itself, before what follows, and stores no offset beyond. Nobody else can have it while the receiver has its turn.",
 		},
 		boundary.DeliverRedeliverAfterAck: {
@@ -104,7 +104,7 @@ func streamLeases() map[boundary.Claim]boundary.Entry {
 			Note: "Confirmed is final, Pending is not. The stored offset is lost when the stream's retention passes it, and with it no message that is still there.",
 		},
 		boundary.DeliverRedeliveredFlag: {
-			Declared: boundary.FalseFirst, Documented: boundary.None, Sources: []string{"RMS-F-10"},
+			Declared: boundary.FalseFirst, Documented: boundary.None, By: boundary.ByAdapter, Sources: []string{"RMS-F-10"},
 			Note: "What another receiver held comes as attempt 1, as a first delivery does. Look every message up in the dedup store, or compare its offset with a stored position.",
 		},
 		boundary.DeliverPush: {

@@ -15,11 +15,11 @@ func refusals() map[boundary.Claim]boundary.Entry {
 			Note: "Each message has its own confirm. AMQP's transactions cover one queue's acceptance and aren't used.",
 		},
 		boundary.PublishUnroutable: {
-			Declared: boundary.Refused, Documented: boundary.Lost, Sources: []string{"RMQ-F-04"},
+			Declared: boundary.Refused, Documented: boundary.Lost, By: boundary.ByAdapter, Sources: []string{"RMQ-F-04"},
 			Note: "The broker confirms what it then drops; the adapter publishes as mandatory, so the return comes first: ErrUnroutable. Ensure the subscription before the first publish, or publish to a stream.",
 		},
 		boundary.PublishOversize: {
-			Declared: boundary.RefusedUnsent, Documented: boundary.HarmsOthers, Sources: []string{"RMQ-F-24"},
+			Declared: boundary.RefusedUnsent, Documented: boundary.HarmsOthers, By: boundary.ByAdapter, Sources: []string{"RMQ-F-24"},
 			Note: "The node closes the channel once it has read it all, and with it the confirms of what was in flight. Tell the adapter the node's limit (?max-body=) where it isn't the default.",
 		},
 		boundary.PublishMissingEntity: {

@@ -119,7 +119,7 @@ func BoundaryStream() boundary.Boundary {
 				Note: "The receiver itself delivers again; another one gets the message at once.",
 			},
 			boundary.DeliverAttempt: {
-				Declared: boundary.PerReceiver, Documented: boundary.None, Sources: []string{"RMS-F-10"},
+				Declared: boundary.PerReceiver, Documented: boundary.None, By: boundary.ByAdapter, Sources: []string{"RMS-F-10"},
 				Note: "Counted by the receiver. One that crashes on a message begins at 1 again: MaxDeliveries doesn't stop it.",
 			},
 			boundary.DeliverOrderKey: {
@@ -146,7 +146,7 @@ func BoundaryStream() boundary.Boundary {
 				Declared: boundary.Refused, Sources: []string{"RMS-F-12"},
 			},
 			boundary.VendorSettleStale: {
-				Declared: boundary.Refused, Documented: boundary.TakesEffect, Sources: []string{"RMS-F-12", "RMS-F-14", "RMS-F-16"},
+				Declared: boundary.Refused, Documented: boundary.TakesEffect, By: boundary.ByAdapter, Sources: []string{"RMS-F-12", "RMS-F-14", "RMS-F-16"},
 				Note: "The broker takes any offset from anybody, a lower one too. But it gives the turn away only when the connection is gone, and an offset is stored on no other one.",
 			},
 			boundary.SettleFinal: {

@@ -19,7 +19,7 @@ func refusals() map[boundary.Claim]boundary.Entry {
 			Note: "Of a queue, which is topic and subscription in one. A topic without a subscription accepts what nobody will ever get.",
 		},
 		boundary.PublishOversize: {
-			Declared: boundary.RefusedUnsent, Documented: boundary.RefusedByBroker, Sources: []string{"SB-F-10", "SB-F-11"},
+			Declared: boundary.RefusedUnsent, Documented: boundary.RefusedByBroker, By: boundary.ByAdapter, Sources: []string{"SB-F-10", "SB-F-11"},
 			Note: "Limits().Body says what fits beside the properties.",
 		},
 		boundary.PublishMissingEntity: {

@@ -16,7 +16,7 @@ func refusals() map[boundary.Claim]boundary.Entry {
 			Note: "A queue is topic and subscription in one, and keeps what comes for its retention. A topic of SNS in front of it loses what it has no subscription for.",
 		},
 		boundary.PublishOversize: {
-			Declared: boundary.RefusedUnsent, Documented: boundary.RefusedByBroker, Sources: []string{"SQS-F-15", "SQS-F-53"},
+			Declared: boundary.RefusedUnsent, Documented: boundary.RefusedByBroker, By: boundary.ByAdapter, Sources: []string{"SQS-F-15", "SQS-F-53"},
 			Note: "Limits().Body says what fits beside the attributes.",
 		},
 		boundary.PublishMissingEntity: {
@@ -36,7 +36,7 @@ func refusals() map[boundary.Claim]boundary.Entry {
 			Note: "The message may be stored. Publish it again with the same ID; never with a new one.",
 		},
 		boundary.PublishRetryHorizon: {
-			Declared: boundary.WindowExceeded, Documented: boundary.StoredAgain, Sources: []string{"SQS-F-02", "SQS-F-11"},
+			Declared: boundary.WindowExceeded, Documented: boundary.StoredAgain, By: boundary.ByAdapter, Sources: []string{"SQS-F-02", "SQS-F-11"},
 			Note: "broker.Retry ends each attempt before the window does, counted from Message.Time, and then says Unknown with ErrWindowExceeded. Keep Time over a restart of the producer, or the guard counts from there.",
 		},
 		boundary.PublishBackpressure: {

@@ -266,10 +266,23 @@ const (
 	Duplicates  Answer = "duplicates"
 )
 
+// Cause says whose doing it is that a declared answer isn't the documented one.
+type Cause string
+
+// The causes. Where none is declared it isn't known, and nothing is said of the vendor.
+const (
+	// ByAdapter is an answer that comes of what the adapter adds, holds back or asks
+	// the broker for. The vendor's words are not in question.
+	ByAdapter Cause = "adapter"
+	// ByBroker is an answer that the broker itself gives, against its vendor's words.
+	ByBroker Cause = "broker"
+)
+
 // Entry is what is known of one claim before anything is measured.
 type Entry struct {
 	Declared   Answer   // by the adapter, for the real broker in the configuration that Boundary.Of names
 	Documented Answer   // by the vendor; empty where the vendor is silent
+	By         Cause    `json:",omitempty"` // why the two differ; empty where they don't, or it isn't known
 	Sources    []string // fact IDs of docs/facts.md
 	Note       string   // what an application should know beside the answer; may be empty
 }
