@@ -193,7 +193,8 @@ func (t *Target) findings(ctx context.Context, p Probe, o Options, found map[bou
 		c, _ := Lookup(id)
 		entry := t.Boundary.Entries[id]
 		f := report.Finding{Claim: string(id), Hop: c.Hop, Question: c.Question,
-			Declared: string(entry.Declared), Documented: string(entry.Documented), Source: entry.Sources, Note: entry.Note,
+			Declared: string(entry.Declared), Documented: string(entry.Documented), By: report.Cause(entry.By),
+			Source: entry.Sources, Note: entry.Note,
 			Basis: t.basis(), Evidence: concerning(id, evidence), Seconds: seconds}
 		t.judge(&f, c, found, err)
 		if _, ok := found[id]; !ok && err != nil && ctx.Err() != nil {

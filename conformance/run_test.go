@@ -387,3 +387,15 @@ func TestLongTargetsAreFirst(t *testing.T) {
 		}
 	}
 }
+
+func TestAFindingHasTheDeclaredCause(t *testing.T) {
+	for declared, want := range map[boundary.Cause]report.Cause{"": "", boundary.ByAdapter: report.ByAdapter, boundary.ByBroker: report.ByBroker} {
+		target := Target{Boundary: boundary.Boundary{Entries: map[boundary.Claim]boundary.Entry{
+			boundary.PublishUnroutable: {Declared: boundary.Refused, Documented: boundary.Lost, By: declared},
+		}}}
+		fs := target.findings(t.Context(), Probe{Claims: claims(boundary.PublishUnroutable)}, Options{}, nil, report.Evidence{}, 0, nil)
+		if fs[0].By != want {
+			t.Errorf("by %q, want %q", fs[0].By, want)
+		}
+	}
+}

@@ -68,3 +68,23 @@ func TestAsked(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 }
+
+// An older report gets the cause that is declared, and only for the answers that it is
+// declared of.
+func TestAddCauses(t *testing.T) {
+	oversize := func(declared, documented string, by report.Cause) report.Finding {
+		return report.Finding{Claim: "publish.oversize", Declared: declared, Documented: documented, By: by}
+	}
+	r := &report.Report{Targets: []report.Target{{Name: "nats", Findings: []report.Finding{
+		oversize("refused-unsent", "harms-others", ""),
+		oversize("refused-by-broker", "harms-others", ""),
+		oversize("refused-unsent", "refused-by-broker", ""),
+		oversize("refused-unsent", "harms-others", report.ByBroker),
+	}}}}
+	addCauses(r)
+	for i, want := range []report.Cause{report.ByAdapter, "", "", report.ByBroker} {
+		if got := r.Targets[0].Findings[i].By; got != want {
+			t.Errorf("finding %d is by %q, want %q", i, got, want)
+		}
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/onceline/onceline/broker/boundary"
+	"github.com/onceline/onceline/cmd/onceline/targets"
 	"github.com/onceline/onceline/conformance"
 	"github.com/onceline/onceline/conformance/report"
 )
@@ -102,6 +103,25 @@ func (p page) update(r *report.Report, path string, write bool) error {
 	return fmt.Errorf("%s shows another result than %s, first in %q; mend it with: go run ./.ci/check -report %s -local -write", p.file, path, line, path)
 }
 
+// addCauses says whose doing an answer is where the report is older than the
+// declaration that says so, and was made for the same two answers.
+func addCauses(r *report.Report) {
+	for _, d := range targets.Declared() {
+		at := slices.IndexFunc(r.Targets, func(t report.Target) bool { return t.Name == d.Name })
+		if at < 0 {
+			continue
+		}
+		t := &r.Targets[at]
+		entries := d.Boundary.At(t.Versions[t.Broker]).Entries
+		for i := range t.Findings {
+			f := &t.Findings[i]
+			if e := entries[boundary.Claim(f.Claim)]; f.By == "" && f.Declared == string(e.Declared) && f.Documented == string(e.Documented) {
+				f.By = report.Cause(e.By)
+			}
+		}
+	}
+}
+
 func ledger(r *report.Report) (string, error) {
 	var b bytes.Buffer
 	err := report.WriteLedger(&b, r)
@@ -147,8 +167,8 @@ func matrix(r *report.Report, shows func(boundary.Claim) bool) (string, error) {
 		}
 	}
 	var tables []string
-	for targets := range slices.Chunk(embedded, columns) {
-		tables = append(tables, table(r, targets, shows))
+	for some := range slices.Chunk(embedded, columns) {
+		tables = append(tables, table(r, some, shows))
 	}
 	return strings.Join(tables, "\n"), nil
 }
@@ -165,14 +185,14 @@ func measured(r *report.Report, t report.Target) (report.Target, bool) {
 	return r.Targets[i], true
 }
 
-func table(r *report.Report, targets []report.Target, shows func(boundary.Claim) bool) string {
+func table(r *report.Report, ts []report.Target, shows func(boundary.Claim) bool) string {
 	var b strings.Builder
 	b.WriteString("| |")
-	for _, t := range targets {
+	for _, t := range ts {
 		fmt.Fprintf(&b, " %s |", t.Name)
 	}
-	b.WriteString("\n|---|" + strings.Repeat("---|", len(targets)) + "\n| *basis* |")
-	for _, t := range targets {
+	b.WriteString("\n|---|" + strings.Repeat("---|", len(ts)) + "\n| *basis* |")
+	for _, t := range ts {
 		basis := "*modelled*"
 		if real, ok := measured(r, t); ok {
 			basis = "**measured**, " + release(real)
@@ -185,7 +205,7 @@ func table(r *report.Report, targets []report.Target, shows func(boundary.Claim)
 			continue
 		}
 		fmt.Fprintf(&b, "| `%s` |", c.ID)
-		for _, t := range targets {
+		for _, t := range ts {
 			fmt.Fprintf(&b, " %s |", cell(r, t, i))
 		}
 		b.WriteByte('\n')

@@ -38,7 +38,7 @@ func checkSchema(s string, emptyOK bool) error {
 
 // ReadJSON reads one report as [WriteJSON] writes it. A different schema is an
 // [ErrSchema]; unknown fields, words outside their closed set (kind, basis,
-// verdict, actor), hops other than 1 to 3 and anything after the report are
+// verdict, cause, actor), hops other than 1 to 3 and anything after the report are
 // errors too: a report that is half understood would read as fewer differences
 // than there are.
 func ReadJSON(rd io.Reader) (*Report, error) {
@@ -105,6 +105,9 @@ func (f *Finding) check() error {
 	}
 	if f.Basis != Measured && f.Basis != Modelled {
 		return fmt.Errorf("unknown basis %q", f.Basis)
+	}
+	if f.By != "" && f.By != ByAdapter && f.By != ByBroker {
+		return fmt.Errorf("unknown cause %q", f.By)
 	}
 	for _, e := range f.Evidence.History {
 		switch e.Actor {

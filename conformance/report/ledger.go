@@ -41,8 +41,11 @@ const (
 	// emulator of the same service.
 	EmulatorAndOpinion DifferenceKind = "our emulator and another"
 	// WordsAndBroker is between what the vendor documents and what its own
-	// server answered through the adapter.
+	// server answered through the adapter, unless that is known to be the adapter's doing.
 	WordsAndBroker DifferenceKind = "documentation and measurement"
+	// WordsAndAdapter is between what the vendor documents and what the adapter is
+	// declared to make of it.
+	WordsAndAdapter DifferenceKind = "documentation and adapter"
 )
 
 // Difference is one claim with two answers.
@@ -92,7 +95,7 @@ func (l *Ledger) add(d Difference) {
 	for i := range l.Differences {
 		o := &l.Differences[i]
 		if o.Kind == d.Kind && o.Claim == d.Claim && o.Left.Who == d.Left.Who && o.Left.Answer == d.Left.Answer &&
-			o.Right[0].Answer == d.Right[0].Answer && o.Holds == d.Holds && o.Why == d.Why {
+			o.Right[0].Answer == d.Right[0].Answer && o.Right[0].Versions == d.Right[0].Versions && o.Holds == d.Holds && o.Why == d.Why {
 			o.Right = append(o.Right, d.Right...)
 			return
 		}
@@ -156,18 +159,28 @@ func differ(embedded, other *Target, ours, theirs *Finding) Difference {
 	return d
 }
 
-// words adds where the vendor's own server answered otherwise than documented.
+// words adds where the vendor's own server answered otherwise than documented. Each
+// answer comes through the adapter, so it is the broker's only where it is declared so.
 func (l *Ledger) words(t *Target) {
 	for i := range t.Findings {
 		f := &t.Findings[i]
 		if f.Documented == "" || f.Observed == "" || f.Documented == f.Observed {
 			continue
 		}
-		l.add(Difference{
+		d := Difference{
 			Kind: WordsAndBroker, Claim: f.Claim, Question: f.Question,
 			Left:  Side{Who: "documentation", Answer: f.Documented},
-			Right: []Side{t.side(f)}, Holds: "the measurement, for " + t.releases(), Why: f.Note,
-		})
+			Right: []Side{t.side(f)}, Why: f.Note,
+		}
+		switch declared := f.Observed == f.Declared; {
+		case declared && f.By == ByBroker:
+			d.Holds = "the measurement, for " + t.releases()
+		case declared && f.By == ByAdapter:
+			d.Kind, d.Holds = WordsAndAdapter, "the measurement, for the adapter; it says nothing against the vendor's words"
+		default:
+			d.Holds = "the measurement, for adapter and broker together; which of them makes the difference is not known"
+		}
+		l.add(d)
 	}
 }
 

@@ -19,6 +19,10 @@ func parted() *report.Report {
 		return report.Finding{Claim: claim, Hop: 1, Question: claim + "?", Declared: declared, Documented: documented, Observed: observed,
 			Note: note, Verdict: v, Basis: report.Modelled, Reason: "saw " + observed}
 	}
+	by := func(cause report.Cause, f report.Finding) report.Finding {
+		f.By = cause
+		return f
+	}
 	return &report.Report{Schema: report.Schema, Targets: []report.Target{
 		{Name: "model", Broker: "b", Kind: report.KindEmulator, Of: "b 4", Versions: map[string]string{"b": "model"},
 			Deviations: []report.Deviation{{Claim: "c.wrong", Answer: "weak", Reason: "the model is simple"}},
@@ -32,10 +36,10 @@ func parted() *report.Report {
 		{Name: "server", Broker: "b", Kind: report.KindLocal, Real: true, Like: "model", Of: "b 3", Versions: map[string]string{"b": "3.1"},
 			Findings: []report.Finding{
 				finding("a.same", "kept", "kept", "kept", ""),
-				finding("b.release", "lost", "kept", "lost", "3.x has no log"),
+				by(report.ByBroker, finding("b.release", "lost", "kept", "lost", "3.x has no log")),
 				finding("c.wrong", "strong", "strong", "strong", ""),
 				finding("d.silent", "x", "", "x", ""),
-				finding("e.words", "x", "y", "x", "the adapter adds it"),
+				by(report.ByAdapter, finding("e.words", "x", "y", "x", "the adapter adds it")),
 				finding("f.alone", "x", "", "x", ""),
 			}},
 		{Name: "other", Broker: "b", Kind: report.KindLocal, Like: "model", Of: "b 4", Versions: map[string]string{"other": "1"},
@@ -59,7 +63,7 @@ func TestLedger(t *testing.T) {
 		{report.EmulatorAndBroker, "c.wrong", "weak", "strong", "the broker's, for b 3.1", "the model is simple"},
 		{report.EmulatorAndOpinion, "a.same", "kept", "lost", "ours, as the vendor documents", "it keeps nothing"},
 		{report.WordsAndBroker, "b.release", "kept", "lost", "the measurement, for b 3.1", "3.x has no log"},
-		{report.WordsAndBroker, "e.words", "y", "x", "the measurement, for b 3.1", "the adapter adds it"},
+		{report.WordsAndAdapter, "e.words", "y", "x", "the measurement, for the adapter; it says nothing against the vendor's words", "the adapter adds it"},
 	}
 	if len(l.Differences) != len(want) {
 		t.Fatalf("%d differences, want %d: %+v", len(l.Differences), len(want), l.Differences)
@@ -83,6 +87,52 @@ func TestLedgerOfOneBroker(t *testing.T) {
 		}
 		if !strings.Contains(b.String(), "Documentation and measurement") || !strings.Contains(b.String(), "the measurement, for b 3.1") || strings.Contains(b.String(), "Compared") {
 			t.Errorf("%s: %.2000s", name, &b)
+		}
+	}
+}
+
+// A vendor's release is named against its words only where that very answer is declared
+// to be the broker's.
+func TestLedgerCreditsTheVendor(t *testing.T) {
+	const vendors, adapters = "Documentation and measurement", "What the adapter changes"
+	for _, c := range []struct {
+		name           string
+		by             report.Cause
+		observed       string
+		section, holds string
+	}{
+		{"the broker's", report.ByBroker, "x", vendors, "the measurement, for b 3.1"},
+		{"the adapter's", report.ByAdapter, "x", adapters, "the measurement, for the adapter"},
+		{"nobody's", "", "x", vendors, "is not known"},
+		{"not the broker's as declared", report.ByBroker, "z", vendors, "is not known"},
+		{"not the adapter's as declared", report.ByAdapter, "z", vendors, "is not known"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			r := parted()
+			r.Targets = r.Targets[1:2]
+			r.Targets[0].Findings = []report.Finding{{Claim: "e.words", Hop: 1, Declared: "x", Documented: "y", By: c.by, Observed: c.observed}}
+			for _, write := range []func(io.Writer, *report.Report) error{report.WriteLedger, report.WriteHTML} {
+				above, _, found := strings.Cut(render(t, write, r), c.holds)
+				if !found {
+					t.Fatalf("no %q in %+v", c.holds, report.NewLedger(r).Differences)
+				}
+				if !strings.Contains(above, c.section) || c.section == vendors && strings.Contains(above, adapters) {
+					t.Errorf("it doesn't stand under %q", c.section)
+				}
+			}
+		})
+	}
+}
+
+// A row names one release, so two releases share none.
+func TestLedgerKeepsReleasesApart(t *testing.T) {
+	r := parted()
+	newer := r.Targets[1]
+	newer.Name, newer.Versions = "server-4", map[string]string{"b": "4.0"}
+	r.Targets = append(r.Targets, newer)
+	for _, d := range report.NewLedger(r).Differences {
+		if len(d.Right) != 1 {
+			t.Errorf("%s, %s: %d targets in a row", d.Kind, d.Claim, len(d.Right))
 		}
 	}
 }

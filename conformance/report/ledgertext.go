@@ -28,15 +28,18 @@ var ledgerSections = []ledgerKind{
 		"Where somebody else's emulator of the same service answers otherwise than ours. Neither is the service: what the vendor documents decides, or what was recorded from it.",
 		"ours", "the other"},
 	{WordsAndBroker, "Documentation and measurement",
-		"Where the vendor's own server, through the adapter, answers otherwise than the vendor's words say. Often the adapter adds what is missing; the reason says which.",
+		"Where a claim is answered otherwise than the vendor's words say, and that is the broker's own doing, or it isn't known whose. Each entry says which.",
 		"documented", "measured"},
+	{WordsAndAdapter, "What the adapter changes",
+		"Where the answer is another than the documented one by what the adapter adds, holds back or asks the broker for. None of these contradicts a vendor, and another client may not get the same.",
+		"documented", "through the adapter"},
 }
 
 // sections are those that a ledger shows. Where no two targets were compared, as in a run
 // against one URL, a vendor's words can still differ from its broker.
 func (l Ledger) sections() []ledgerKind {
 	return slices.DeleteFunc(slices.Clone(ledgerSections), func(s ledgerKind) bool {
-		return len(l.Pairs) == 0 && (s.kind != WordsAndBroker || len(l.Differences) == 0)
+		return len(l.Pairs) == 0 && (s.kind != WordsAndBroker && s.kind != WordsAndAdapter || len(l.Differences) == 0)
 	})
 }
 

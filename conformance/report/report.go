@@ -123,6 +123,17 @@ const (
 	Modelled Basis = "modelled"
 )
 
+// Cause says whose doing it is that a declared answer isn't the documented one.
+type Cause string
+
+// The causes.
+const (
+	// ByAdapter means that it comes of what the adapter adds, holds back or asks for.
+	ByAdapter Cause = "adapter"
+	// ByBroker means that the broker itself answers against its vendor's words.
+	ByBroker Cause = "broker"
+)
+
 // Finding is the answer of one target to one claim.
 type Finding struct {
 	// Claim is the claim's ID, for example "publish.dedup.window".
@@ -136,6 +147,9 @@ type Finding struct {
 	Declared string `json:"declared"`
 	// Documented is the vendor's answer; empty when it gives none.
 	Documented string `json:"documented"`
+	// By says whose doing it is that Declared isn't Documented; empty when they are
+	// the same, when it isn't known, and in older reports.
+	By Cause `json:"by,omitempty"`
 	// Source holds the fact IDs and URLs that Declared and Documented rest on.
 	Source []string `json:"source"`
 	// Note is what an application should know beside the declared answer.

@@ -47,6 +47,7 @@ func (g Finding) mapped(f func(string) string) Finding {
 	g.Claim, g.Question, g.Note, g.Reason = f(g.Claim), f(g.Question), f(g.Note), f(g.Reason)
 	g.Declared, g.Documented, g.Observed = f(g.Declared), f(g.Documented), f(g.Observed)
 	g.Basis, g.Verdict = Basis(f(string(g.Basis))), Verdict(f(string(g.Verdict)))
+	g.By = Cause(f(string(g.By)))
 	g.Source = each(g.Source, f)
 	g.Evidence.Notes = each(g.Evidence.Notes, f)
 	g.Evidence.History = each(g.Evidence.History, func(e Event) Event {
