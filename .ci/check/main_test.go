@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/conformance/report"
 )
 
@@ -86,5 +87,36 @@ func TestAddCauses(t *testing.T) {
 		if got := r.Targets[0].Findings[i].By; got != want {
 			t.Errorf("finding %d is by %q, want %q", i, got, want)
 		}
+	}
+}
+
+func TestUnanswered(t *testing.T) {
+	// A letter for each claim: answered, not applicable, or not told.
+	table := func(a, b string) string {
+		r := &report.Report{}
+		for i, answers := range []string{a, b} {
+			target := report.Target{Name: fmt.Sprint("t", i), Kind: report.KindEmulator}
+			for j, claim := range []string{"p.a", "p.b.x", "p.b.y", "q.a", "r.a"} {
+				f := map[byte]report.Finding{'a': {Observed: "kept"}, 'n': {Declared: string(boundary.NotApplicable)}, '?': {Verdict: report.NotVerifiable}}[answers[j]]
+				f.Claim = claim
+				target.Findings = append(target.Findings, f)
+			}
+			r.Targets = append(r.Targets, target)
+		}
+		text, err := unanswered(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return text
+	}
+	got := table("ann??", "nnna?")
+	if want := "| *each of them* | | `r.a` |\n| t0 | `p.b.*` | `q.a` |\n| t1 | `p.*` |  |\n"; !strings.HasSuffix(got, want) {
+		t.Errorf("got\n%swant\n%s", got, want)
+	}
+	if !sameUnanswered(got, table("?nna?", "nnn?a")) {
+		t.Error("what a run could not tell makes another table")
+	}
+	if sameUnanswered(got, table("aan??", "nnna?")) {
+		t.Error("a claim that applies by now makes the same table")
 	}
 }

@@ -28,6 +28,7 @@ var made = []page{
 	{"README.md", "<!-- matrix: go run ./.ci/check -local -write -->\n", "<!-- end of matrix -->", chosen, sameAnswers},
 	{"docs/matrix.md", "<!-- matrix: go run ./.ci/check -local -write -->\n", "<!-- end of matrix -->", all, sameAnswers},
 	{"docs/divergence.md", "<!-- ledger: go run ./.ci/check -local -write -->\n", "<!-- end of ledger -->", ledger, sameLedger},
+	{"localstack/README.md", "<!-- unanswered: go run ./.ci/check -local -write -->\n", "<!-- end of unanswered -->", unanswered, sameUnanswered},
 	{"localstack/README.md", "<!-- claims: go run ./.ci/check -local -write -->\n", "<!-- end of claims -->", models, sameCounted},
 }
 
@@ -160,17 +161,16 @@ func all(r *report.Report) (string, error) {
 // vendor's own server where one of the same configuration was asked. It holds
 // nothing that differs from run to run.
 func matrix(r *report.Report, shows func(boundary.Claim) bool) (string, error) {
-	var embedded []report.Target
-	for _, t := range r.Targets {
-		if t.Kind == report.KindEmulator && t.Like == "" {
-			embedded = append(embedded, t)
-		}
-	}
 	var tables []string
-	for some := range slices.Chunk(embedded, columns) {
+	for some := range slices.Chunk(embedded(r), columns) {
 		tables = append(tables, table(r, some, shows))
 	}
 	return strings.Join(tables, "\n"), nil
+}
+
+// embedded are the targets that run in the program, each in its first configuration.
+func embedded(r *report.Report) []report.Target {
+	return slices.DeleteFunc(slices.Clone(r.Targets), func(t report.Target) bool { return t.Kind != report.KindEmulator || t.Like != "" })
 }
 
 // measured is the vendor's own server of t's configuration that was asked first.
@@ -264,10 +264,7 @@ func models(r *report.Report) (string, error) {
 	var b strings.Builder
 	b.WriteString("| emulator | compared with | same answer | another answer |\n|---|---|---|---|\n")
 	l := report.NewLedger(r)
-	for _, t := range r.Targets {
-		if t.Kind != report.KindEmulator || t.Like != "" {
-			continue
-		}
+	for _, t := range embedded(r) {
 		alone := true
 		for _, p := range l.Pairs {
 			if p.Embedded.Name != t.Name {

@@ -1,0 +1,79 @@
+package main
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/onceline/onceline/broker/boundary"
+	"github.com/onceline/onceline/conformance/report"
+)
+
+// unanswered says for each embedded target which claims it gives no answer to, for
+// those are the fewer. What none of them can tell is said once.
+func unanswered(r *report.Report) (string, error) {
+	ts := embedded(r)
+	if len(ts) == 0 {
+		return "", nil
+	}
+	byNone := silent(ts[0])
+	for _, t := range ts {
+		byNone = slices.DeleteFunc(byNone, func(claim string) bool { return !slices.Contains(silent(t), claim) })
+	}
+	var b strings.Builder
+	b.WriteString("| emulator | nothing to ask for | can't be told there |\n|---|---|---|\n")
+	fmt.Fprintf(&b, "| *each of them* | | %s |\n", families(byNone, ts[0].Findings))
+	for _, t := range ts {
+		var nothing, untold []string
+		for _, f := range t.Findings {
+			switch {
+			case f.Declared == string(boundary.NotApplicable):
+				nothing = append(nothing, f.Claim)
+			case f.Observed == "" && !slices.Contains(byNone, f.Claim):
+				untold = append(untold, f.Claim)
+			}
+		}
+		fmt.Fprintf(&b, "| %s | %s | %s |\n", t.Name, families(nothing, t.Findings), families(untold, t.Findings))
+	}
+	return b.String(), nil
+}
+
+// families lists claims by name, and as "txn.*" those of a family that is there whole.
+func families(claims []string, all []report.Finding) string {
+	var names []string
+	for _, claim := range claims {
+		name := claim
+		for i, c := range claim {
+			family := claim[:i+1]
+			if c == '.' && whole(family, claims, all) {
+				name = family + "*"
+				break
+			}
+		}
+		names = append(names, "`"+name+"`")
+	}
+	slices.Sort(names)
+	return strings.Join(slices.Compact(names), ", ")
+}
+
+// whole reports whether several of all begin with family, and each is among claims.
+func whole(family string, claims []string, all []report.Finding) bool {
+	n := 0
+	for _, f := range all {
+		if strings.HasPrefix(f.Claim, family) {
+			if !slices.Contains(claims, f.Claim) {
+				return false
+			}
+			n++
+		}
+	}
+	return n > 1
+}
+
+var lastCell = regexp.MustCompile(`(?m)[^|\n]*\|$`)
+
+// sameUnanswered compares two tables but for what a run could not tell.
+func sameUnanswered(a, b string) bool {
+	return lastCell.ReplaceAllString(a, "") == lastCell.ReplaceAllString(b, "")
+}
