@@ -120,3 +120,19 @@ func TestUnanswered(t *testing.T) {
 		t.Error("a claim that applies by now makes the same table")
 	}
 }
+
+// A cell says its release where that isn't the column's.
+func TestCellOfACluster(t *testing.T) {
+	untold := []report.Finding{{Verdict: report.NotVerifiable}}
+	for version, want := range map[string]string{"4.2": "**kept** (b-3)", "3.10": "**kept** (b-3, 3.10)"} {
+		r := &report.Report{Targets: []report.Target{
+			{Name: "b", Findings: untold},
+			{Name: "b-local", Broker: "b", Like: "b", Real: true, Versions: map[string]string{"b": "4.2"}, Findings: untold},
+			{Name: "b-3", Broker: "b", Like: "b", Real: true, Versions: map[string]string{"b": version},
+				Findings: []report.Finding{{Verdict: report.Equal, Observed: "kept"}}},
+		}}
+		if got := cell(r, r.Targets[0], 0); got != want {
+			t.Errorf("%s, want %s", got, want)
+		}
+	}
+}

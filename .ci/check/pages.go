@@ -236,7 +236,11 @@ func cell(r *report.Report, t report.Target, claim int) string {
 	if answer == "?" {
 		for _, o := range r.Targets { // a cluster can tell what one node can't
 			if modelled == "?" && o.Like == t.Name && o.Real && len(o.Findings) > claim && o.Findings[claim].Verdict == report.Equal {
-				return fmt.Sprintf("**%s** (%s)", shown(o.Findings[claim]), o.Name)
+				who := o.Name
+				if release(o) != release(real) {
+					who += ", " + release(o)
+				}
+				return fmt.Sprintf("**%s** (%s)", shown(o.Findings[claim]), who)
 			}
 		}
 		return modelled
