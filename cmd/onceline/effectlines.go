@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/onceline/onceline/cmd/onceline/targets"
 	"github.com/onceline/onceline/conformance"
 	"github.com/onceline/onceline/conformance/report"
 )
@@ -42,7 +43,7 @@ func effectLines(w io.Writer, r *report.Report) error {
 		if lines[kind] == nil {
 			continue
 		}
-		fmt.Fprintf(&s, "  %-13s %s\n", cmp.Or(kind, "no store"), multiplicities(lines[kind]))
+		fmt.Fprintf(&s, "  %-13s %s\n", cmp.Or(kind, "no store"), cmp.Or(multiplicities(lines[kind]), unobserved(r, kind, kinds)))
 	}
 	_, err := io.WriteString(w, s.String())
 	return err
@@ -74,8 +75,26 @@ func multiplicities(by map[string][]string) string {
 			parts = append(parts, x.word+": "+strings.Join(scenarios, ", "))
 		}
 	}
-	if len(parts) == 0 {
+	return strings.Join(parts, "; ")
+}
+
+// unobserved is the line of a kind of store of which nothing was observed. It points to
+// --local only if each target that was asked lacked the store's server.
+func unobserved(r *report.Report, kind string, kinds []string) string {
+	asked, serverless := map[int]bool{}, map[int]bool{}
+	for i, t := range r.Targets {
+		for _, f := range t.Findings {
+			if k, scenario := storeOf(f.Claim, kinds); k != kind || scenario == "" || f.Verdict == report.NotApplicable {
+				continue
+			}
+			asked[i] = true
+			if f.Reason == targets.NoServer {
+				serverless[i] = true
+			}
+		}
+	}
+	if len(asked) > 0 && len(serverless) == len(asked) {
 		return "nothing could be asked here: --local starts the servers that such stores need"
 	}
-	return strings.Join(parts, "; ")
+	return "nothing was observed: the report says why"
 }

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/onceline/onceline/cmd/onceline/targets"
 	"github.com/onceline/onceline/conformance/report"
 )
 
@@ -22,7 +23,7 @@ func TestEffectLines(t *testing.T) {
 			found("effect.zombie", "twice"), found("effect.crash-before", "once"),
 			found("effect.inbox.zombie", "once"), found("effect.inbox.replay", "once"),
 			found("effect.call.crash-before", "lost"), found("effect.call.keyed.crash-before", "once"),
-			found("effect.lease.zombie", ""), found("deliver.attempt", "exact"),
+			{Claim: "effect.lease.zombie", Reason: targets.NoServer}, found("deliver.attempt", "exact"),
 		}, `
 How often an effect took place (docs/effects.md says what to use when):
   no store      once: crash-before; more than once: zombie
@@ -30,6 +31,17 @@ How often an effect took place (docs/effects.md says what to use when):
   lease         nothing could be asked here: --local starts the servers that such stores need
   call          never: crash-before
   call.keyed    once: crash-before
+`},
+		{"for other reasons than a server", []report.Finding{
+			{Claim: "effect.lease.zombie", Verdict: report.NotVerifiable, Reason: "not asked: the run was interrupted"},
+			{Claim: "effect.lease.replay", Verdict: report.NotVerifiable, Reason: targets.NoServer}, // on one of the two targets
+			{Claim: "effect.zombie", Verdict: report.Failed},
+			{Claim: "effect.position.zombie", Verdict: report.NotApplicable},
+		}, `
+How often an effect took place (docs/effects.md says what to use when):
+  no store      nothing was observed: the report says why
+  position      nothing was observed: the report says why
+  lease         nothing was observed: the report says why
 `},
 	} {
 		var s strings.Builder

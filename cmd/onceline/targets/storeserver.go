@@ -60,7 +60,10 @@ func (s *storeServer) leave(ctx context.Context) error {
 	return db.Close(ctx)
 }
 
-var errNoServer = errors.New("no database server is started for embedded targets: onceline verify --local does so")
+// NoServer is the reason of a finding about a store whose server the target doesn't start.
+const NoServer = "no database server is started for embedded targets: onceline verify --local does so"
+
+var errNoServer = errors.New(NoServer)
 
 // make is a store's Make: a name on the server that nobody else has, in the URL's
 // query.
