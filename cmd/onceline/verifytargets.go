@@ -59,21 +59,23 @@ func (f *verifyFlags) targets(p targets.Progress) ([]conformance.Target, error) 
 	return ts, nil
 }
 
-// except is ts without those that one of the globs matches.
+// except is ts without those that one of the globs matches. A glob may name any target,
+// also one that isn't among ts.
 func except(ts []conformance.Target, globs []string) ([]conformance.Target, error) {
 	if len(globs) == 0 {
 		return ts, nil
 	}
-	out, err := targets.Select(ts, globs)
-	switch {
-	case err != nil:
+	out, err := targets.Select(slices.Concat(ts, targets.Known()), globs)
+	if err != nil {
 		return nil, fmt.Errorf("--without %w", err)
-	case len(out) == len(ts):
+	}
+	ts = slices.DeleteFunc(ts, func(t conformance.Target) bool {
+		return slices.ContainsFunc(out, func(o conformance.Target) bool { return o.Name == t.Name })
+	})
+	if len(ts) == 0 {
 		return nil, fmt.Errorf("--without %s leaves nothing to ask", strings.Join(globs, ","))
 	}
-	return slices.DeleteFunc(ts, func(t conformance.Target) bool {
-		return slices.ContainsFunc(out, func(o conformance.Target) bool { return o.Name == t.Name })
-	}), nil
+	return ts, nil
 }
 
 // elsewhere adds to the error of a name that isn't among the targets with which flag it
