@@ -38,7 +38,9 @@ func newProgress(w io.Writer, verbose bool, ts []conformance.Target) *progress {
 	for i := range ts {
 		p.order = append(p.order, ts[i].Name)
 	}
-	p.phase("starting " + strings.Join(p.order, ", "))
+	if len(ts) > 0 { // soaks alone have none
+		p.phase("starting " + strings.Join(p.order, ", "))
+	}
 	return p
 }
 
