@@ -40,9 +40,14 @@ func (c *serverConfig) conda(ctx context.Context, name, release string) (string,
 	if err != nil {
 		return "", fmt.Errorf("localstack: %s: %w", who, err)
 	}
-	made := filepath.Join(work, "environment")
+	made, tmp := filepath.Join(work, "environment"), filepath.Join(work, "tmp")
+	if err := os.Mkdir(tmp, 0o700); err != nil {
+		return "", errors.Join(fmt.Errorf("localstack: %s: %w", who, err), os.RemoveAll(work))
+	}
+	defer os.RemoveAll(tmp)
 	c.progress("%s: %s create", who, filepath.Base(manager))
 	p, err := serverCommand{name: filepath.Base(manager), path: manager, dir: work, log: filepath.Join(work, "log"),
+		env:  []string{"TMPDIR=" + tmp}, // it doesn't clean up when it is killed
 		args: []string{"create", "--yes", "--quiet", "--prefix", made, "--override-channels", "--channel", "conda-forge", name + "==" + release}}.run()
 	if err == nil {
 		err = p.wait(ctx)

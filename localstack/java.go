@@ -83,6 +83,8 @@ func (c *serverConfig) classPath(ctx context.Context, who string, pom []byte) (s
 	out := filepath.Join(work, "classpath")
 	p, err := serverCommand{
 		name: "maven for " + who, path: mvn, dir: work, log: filepath.Join(work, "log"),
+		// What a killed Maven leaves goes with work. By a relative path, for mvn splits these at spaces.
+		env:  []string{"MAVEN_OPTS=" + os.Getenv("MAVEN_OPTS") + " -Djava.io.tmpdir=."},
 		args: []string{"--batch-mode", "--quiet", "--no-transfer-progress", dependencyPlugin + ":build-classpath", "-Dmdep.outputFile=" + out},
 	}.run()
 	if err != nil {

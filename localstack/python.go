@@ -46,6 +46,7 @@ func (c *serverConfig) python(ctx context.Context, who string, requirements []by
 	} {
 		c.progress("%s: %s", who, step.name)
 		step.log, step.dir = filepath.Join(work, "log"), work
+		step.env = []string{"TMPDIR=" + work} // pip doesn't clean up when it is killed
 		p, err := step.run()
 		if err != nil {
 			return "", err

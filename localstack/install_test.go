@@ -1,0 +1,55 @@
+//go:build unix
+
+package localstack_test
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/onceline/onceline/localstack"
+)
+
+// A package manager that doesn't come to its end, as one that is interrupted, leaves no
+// temporary files.
+func TestInstallersLeaveNothing(t *testing.T) {
+	const litter = `: > "$TMPDIR/litter" && echo littered; exit 1`
+	root := t.TempDir()
+	for name, script := range map[string]string{
+		"python3":    litter,
+		"micromamba": litter,
+		"java":       `echo 'version "17"'`,
+		"mvn":        `for o in $MAVEN_OPTS; do case $o in -Djava.io.tmpdir=*) TMPDIR=${o#*=};; esac; done; ` + litter,
+	} {
+		if err := os.WriteFile(filepath.Join(root, name), []byte("#!/bin/sh\n"+script+"\n"), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	t.Setenv("PATH", root)
+	t.Setenv("JAVA_HOME", "")
+	for name, start := range map[string]func(localstack.ServerOption) error{
+		"pip":   func(o localstack.ServerOption) error { _, err := localstack.StartMoto(t.Context(), o); return err },
+		"Maven": func(o localstack.ServerOption) error { _, err := localstack.StartElasticMQ(t.Context(), o); return err },
+		"conda": func(o localstack.ServerOption) error {
+			_, err := localstack.StartRabbitMQServer(t.Context(), localstack.RabbitMQRelease("4.2.5"), o)
+			return err
+		},
+	} {
+		dir := t.TempDir()
+		t.Setenv("TMPDIR", dir)
+		if err := start(localstack.CacheDir(dir)); !errors.Is(err, localstack.ErrNotInstalled) || !strings.Contains(err.Error(), "littered") {
+			t.Errorf("%s: %v", name, err)
+		}
+		if err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+			if err == nil && !d.IsDir() {
+				t.Errorf("%s left %s", name, path)
+			}
+			return err
+		}); err != nil {
+			t.Error(err)
+		}
+	}
+}
