@@ -25,6 +25,9 @@ type Target struct {
 	// against the target as of the release that Instance.Versions has under
 	// Broker.
 	Boundary boundary.Boundary
+	// Release is the broker's, "4.2.5", where the target always runs the same one. It
+	// is for those who read Boundary without a start; a run goes by Instance.Versions.
+	Release string
 	// Like is the name of the embedded target of the same configuration, whose
 	// answers are compared with this one's. Empty for none.
 	Like string

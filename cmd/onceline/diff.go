@@ -39,10 +39,16 @@ adapter declares is compared), or a target in a report.json of "onceline verify"
 written FILE#TARGET (then what was observed). Two files without a target compare all
 targets that both have, so that two runs can be held against each other.
 
+Where a broker's releases answer differently, as RabbitMQ's do, NAME@RELEASE chooses one.
+Without it a target that always runs the same release has that, and any other the newest.
+An installed server may be of any release: --require is held against all of them.
+
 Exit codes: 0 it is told; 1 TO lacks something that --require names; 2 a wrong command line; 3 it
-can't be told, for nothing was observed of a target, or a report can't be read.`,
+can't be told, for nothing was observed of a target, a report can't be read, or what --require
+names depends on a release that isn't known.`,
 		Example: `  onceline diff sqs-fifo nats
   onceline diff kafka-group pubsub-exactly-once --require publish.dedup.lost-response=once
+  onceline diff rabbitmq-stream@3.10 rabbitmq-stream@4.2
   onceline diff old/report.json new/report.json
   onceline diff nats onceline-report/report.json#nats-3 --format markdown`,
 		Args: cobra.ExactArgs(2),
@@ -66,6 +72,10 @@ type swap struct {
 	// Limits are the declared ones that change; none where a side is a report's.
 	Limits  []conformance.LimitChange `json:"limits"`
 	Missing []string                  `json:"missing"` // requirements that To doesn't meet
+	// Undecided are the requirements that only some of the releases meet that To may be of.
+	Undecided []string `json:"undecided,omitempty"`
+	// Caveats say, of a side whose release isn't known, which answers depend on it.
+	Caveats []string `json:"caveats,omitempty"`
 	// Unanswered are the claims of which neither side says anything.
 	Unanswered []boundary.Claim `json:"unanswered"`
 	// CannotTell says, where a side has no answer at all, why.
@@ -86,18 +96,12 @@ func (f *diffFlags) run(_ context.Context, stdout, stderr io.Writer, from, to st
 		return err
 	}
 	swaps := make([]swap, 0, len(pairs))
-	var missing []string
+	var missing, undecided []string
 	untold := false
 	for _, p := range pairs {
-		s := swap{From: p[0].Name, To: p[1].Name, FromOf: p[0].Of, ToOf: p[1].Of, Changes: conformance.Swap(p[0], p[1]), Limits: conformance.SwapLimits(p[0], p[1]), Missing: []string{}, Unanswered: conformance.Unanswered(p[0], p[1])}
-		s.CannotTell = cannotTell(p)
+		s := compare(p, required)
 		untold = untold || s.CannotTell != ""
-		for _, r := range required {
-			if why, met := r.Met(p[1]); !met {
-				s.Missing = append(s.Missing, why)
-			}
-		}
-		missing = append(missing, s.Missing...)
+		missing, undecided = append(missing, s.Missing...), append(undecided, s.Undecided...)
 		swaps = append(swaps, s)
 	}
 	if err := show(stdout, swaps); err != nil {
@@ -106,17 +110,40 @@ func (f *diffFlags) run(_ context.Context, stdout, stderr io.Writer, from, to st
 	for _, why := range missing {
 		fmt.Fprintln(stderr, "onceline: required, and lost: "+why)
 	}
+	for _, why := range undecided {
+		fmt.Fprintln(stderr, "onceline: required, and met on some releases only: "+why)
+	}
 	if len(missing) > 0 {
 		return exitCode(report.ExitDifference)
 	}
-	if untold {
+	if untold || len(undecided) > 0 {
 		return exitCode(report.ExitUnknown)
 	}
 	return nil
 }
 
+// compare says what changes from the first of a pair to the second.
+func compare(p [2]side, required []conformance.Requirement) swap {
+	from, to := p[0].Guarantees, p[1].Guarantees
+	s := swap{From: from.Name, To: to.Name, FromOf: from.Of, ToOf: to.Of, Changes: conformance.Swap(from, to), Limits: conformance.SwapLimits(from, to),
+		Missing: []string{}, Unanswered: conformance.Unanswered(from, to), CannotTell: cannotTell(p)}
+	for _, one := range p {
+		if c := one.caveat(); c != "" && !slices.Contains(s.Caveats, c) {
+			s.Caveats = append(s.Caveats, c)
+		}
+	}
+	for _, r := range required {
+		if whyNot, some := p[1].meets(r); some {
+			s.Undecided = append(s.Undecided, whyNot...)
+		} else {
+			s.Missing = append(s.Missing, whyNot...)
+		}
+	}
+	return s
+}
+
 // cannotTell says which side of a pair has no answers, and why.
-func cannotTell(p [2]conformance.Guarantees) string {
+func cannotTell(p [2]side) string {
 	var sides []string
 	for i, g := range p {
 		if g.Unanswered != "" {
@@ -146,7 +173,7 @@ func (f *diffFlags) requirements() ([]conformance.Requirement, error) {
 }
 
 // pairs are what is compared with what.
-func pairs(from, to string) ([][2]conformance.Guarantees, error) {
+func pairs(from, to string) ([][2]side, error) {
 	as, err := guarantees(from)
 	if err != nil {
 		return nil, err
@@ -156,12 +183,12 @@ func pairs(from, to string) ([][2]conformance.Guarantees, error) {
 		return nil, err
 	}
 	if len(as) == 1 && len(bs) == 1 {
-		return [][2]conformance.Guarantees{{as[0], bs[0]}}, nil
+		return [][2]side{{as[0], bs[0]}}, nil
 	}
-	var out [][2]conformance.Guarantees
+	var out [][2]side
 	for _, a := range as {
-		if i := slices.IndexFunc(bs, func(b conformance.Guarantees) bool { return b.Name == a.Name }); i >= 0 {
-			out = append(out, [2]conformance.Guarantees{a, bs[i]})
+		if i := slices.IndexFunc(bs, func(b side) bool { return withoutRelease(b.Name) == withoutRelease(a.Name) }); i >= 0 {
+			out = append(out, [2]side{a, bs[i]})
 		}
 	}
 	if len(out) == 0 {
@@ -171,15 +198,15 @@ func pairs(from, to string) ([][2]conformance.Guarantees, error) {
 }
 
 // guarantees reads what stands on one side of the command line.
-func guarantees(arg string) ([]conformance.Guarantees, error) {
+func guarantees(arg string) ([]side, error) {
 	for _, t := range targets.Known() {
-		if t.Name == arg {
-			return []conformance.Guarantees{conformance.Declared(t.Name, t.Boundary)}, nil
+		if t.Name == withoutRelease(arg) {
+			return declaredSide(t, arg)
 		}
 	}
 	file, name, one := strings.Cut(arg, "#")
 	raw, err := os.ReadFile(file)
-	if errors.Is(err, fs.ErrNotExist) && !strings.ContainsAny(arg, "/\\#.") {
+	if errors.Is(err, fs.ErrNotExist) && !strings.ContainsAny(withoutRelease(arg), "/\\#.") {
 		return nil, fmt.Errorf("%q is no target and no file; the targets are: %s", arg, strings.Join(targetNames(), ", "))
 	}
 	if err != nil {
@@ -189,12 +216,12 @@ func guarantees(arg string) ([]conformance.Guarantees, error) {
 	if err != nil {
 		return nil, runError{fmt.Errorf("%s: %w", file, err)}
 	}
-	var out []conformance.Guarantees
+	var out []side
 	var names []string
 	for i := range r.Targets {
 		names = append(names, r.Targets[i].Name)
 		if !one || r.Targets[i].Name == name {
-			out = append(out, conformance.Observed(&r.Targets[i]))
+			out = append(out, side{Guarantees: conformance.Observed(&r.Targets[i])})
 		}
 	}
 	if len(out) == 0 {
@@ -258,6 +285,9 @@ func diffText(w io.Writer, swaps []swap) error {
 			b.WriteByte('\n')
 		}
 		fmt.Fprintf(&b, "From %s (%s)\nto   %s (%s)\n%s\n", s.From, s.FromOf, s.To, s.ToOf, s.count())
+		for _, c := range s.Caveats {
+			fmt.Fprintf(&b, "%s\n", c)
+		}
 		for _, c := range s.Changes {
 			fmt.Fprintf(&b, "\n%s %-8s %s: %s → %s\n", symbols[c.Direction], c.Direction, c.Claim, told(c.From), told(c.To))
 			fmt.Fprintf(&b, "    %s\n", c.Question)
@@ -304,6 +334,9 @@ func diffMarkdown(w io.Writer, swaps []swap) error {
 	var b bytes.Buffer
 	for _, s := range swaps {
 		fmt.Fprintf(&b, "## From %s to %s\n\n%s. From: %s. To: %s.\n\n", s.From, s.To, s.count(), s.FromOf, s.ToOf)
+		for _, c := range s.Caveats {
+			fmt.Fprintf(&b, "%s\n\n", c)
+		}
 		if len(s.Changes) > 0 {
 			changesTable(&b, &s)
 		}

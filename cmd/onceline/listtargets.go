@@ -18,8 +18,9 @@ func newTargets() *cobra.Command {
 		Short: "List what can be asked: embedded, on real servers, by Compose",
 		Long: `List the names that "onceline verify --broker", "explain" and "diff" take, by what
 brings them up: nothing (embedded), --local, --compose. What --local needs and this
-machine lacks shows when it is started. DECLARED OF is the newest release that an adapter
-declares a boundary of; an older server is held to that of its own, which the report names.`,
+machine lacks shows when it is started. DECLARED OF is the boundary of the release that a
+target always runs, or else the newest that its adapter declares; an older server is held to
+that of its own, which the report names.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var all []listed
@@ -28,7 +29,7 @@ declares a boundary of; an older server is held to that of its own, which the re
 				ts   []conformance.Target
 			}{{"", targets.Embedded()}, {"--local", targets.Local(nil)}, {"--compose", targets.Compose()}} {
 				for _, t := range from.ts {
-					all = append(all, listed{t.Name, t.Broker, from.flag, t.Boundary.Of})
+					all = append(all, listed{t.Name, t.Broker, from.flag, releaseBoundary(t).Of})
 				}
 			}
 			out := cmd.OutOrStdout()

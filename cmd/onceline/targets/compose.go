@@ -15,6 +15,7 @@ import (
 // What the services of docker-compose.yml are configured for, beside what their URLs
 // say.
 const (
+	composeRabbitMQ = "4.2.4" // the image's release
 	composeStart    = 30 * time.Second
 	composeReached  = 2 * time.Second
 	composePatience = 2 * time.Second
@@ -46,7 +47,9 @@ func composeTarget(e compose.Endpoint) conformance.Target {
 	t.Name = e.Name + "-compose"
 	t.Kind, t.StartWithin, t.Stores = report.KindLocal, composeStart, Stores()
 	switch e.Service {
-	case "rabbitmq", "nats":
+	case "rabbitmq":
+		t.Real, t.Release = true, composeRabbitMQ
+	case "nats":
 		t.Real = true
 	case "kafka":
 		t.Real = true

@@ -47,10 +47,14 @@ func localRabbitMQ(p Progress) []conformance.Target {
 	classic.Session, classic.Lease, quorum.Lease = 0, localRabbitLease, localRabbitLease
 	one, three := rabbitMQNodes(p, "rabbitmq", 1), rabbitMQNodes(p, "rabbitmq-3", 3)
 	four := rabbitMQNodes(p, "rabbitmq-v4", 1, localstack.RabbitMQRelease(rabbitMQ4))
+	pinned := func(t conformance.Target) conformance.Target {
+		t.Release = rabbitMQ4
+		return t
+	}
 	return []conformance.Target{
-		onRabbitMQ(four, classic, classic.Name+"-v4-local", "?queue=classic"),
-		onRabbitMQ(four, quorum, quorum.Name+"-v4-local", "?queue=quorum"),
-		onRabbitMQ(four, stream, stream.Name+"-v4-local", "?queue=stream"),
+		onRabbitMQ(four, pinned(classic), classic.Name+"-v4-local", "?queue=classic"),
+		onRabbitMQ(four, pinned(quorum), quorum.Name+"-v4-local", "?queue=quorum"),
+		onRabbitMQ(four, pinned(stream), stream.Name+"-v4-local", "?queue=stream"),
 		onRabbitMQ(one, classic, classic.Name+"-local", "?queue=classic"),
 		onRabbitMQ(one, quorum, quorum.Name+"-local", "?queue=quorum"),
 		onRabbitMQ(one, stream, stream.Name+"-local", "?queue=stream"),

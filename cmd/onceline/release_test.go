@@ -1,0 +1,62 @@
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/onceline/onceline/cmd/onceline/targets"
+)
+
+// TestReleases: no target is told of by the answers of a release that it doesn't run.
+func TestReleases(t *testing.T) {
+	t.Parallel()
+	const fenced = " --require fence.zombie=refused"
+	for _, c := range []struct {
+		line      string
+		code      int
+		says, not string
+	}{
+		{"explain rabbitmq-classic-v4-local", 0, "deliver.redeliver.expiry: after-lease", "\nBefore "},
+		{"explain rabbitmq-classic-v4-local --json", 0, "4.2.5 as measured", "Earlier"},
+		{"explain rabbitmq-classic-compose", 0, "deliver.redeliver.expiry: after-lease", "\nBefore "},
+		{"explain rabbitmq-stream@3.10", 0, "fence.zombie: claimed-confirmed", "\nBefore "},
+		{"explain rabbitmq@4.3.1", 0, "rabbitmq-quorum@4.3.1: RabbitMQ 4.3", "\nBefore "},
+		{"explain rabbitmq-stream", 0, "Before 3.11", "Before 4.3"}, // which changed no answer
+		{"explain rabbitmq-stream-local", 0, "fence.zombie: claimed-confirmed", ""},
+		{"explain nats", 0, "Hop 2", "\nBefore "},
+		{"explain rabbitmq-stream@4", 2, "such as 3.10", ""},
+		{"explain rabbitmq-stream@old", 2, "such as 3.10", ""},
+		{"explain nats@2.9", 2, "one release alone", ""},
+		{"explain rabbitmq-stream-v4-local@3.10", 2, "runs 4.2.5", ""},
+
+		{"diff rabbitmq-classic rabbitmq-classic-v4-local", 0, "deliver.redeliver.expiry: no-lease → after-lease", "isn't known"},
+		{"diff rabbitmq-stream rabbitmq-stream@3.10" + fenced, 1, "rabbitmq-stream@3.10 answers fence.zombie with claimed-confirmed", ""},
+		{"diff rabbitmq-stream rabbitmq-stream-local" + fenced, 3, "rabbitmq-stream-local before 3.11 answers fence.zombie with claimed-confirmed", ""},
+		{"diff rabbitmq-stream rabbitmq-stream-local@3.13" + fenced, 0, "3.11 to 3.13", "isn't known"},
+		{"diff rabbitmq-stream-local rabbitmq-stream" + fenced, 0, "The release of rabbitmq-stream-local isn't known", ""},
+		{"diff nats rabbitmq-stream-3 --format markdown", 0, "The release of rabbitmq-stream-3 isn't known", ""},
+		{"diff nats rabbitmq-stream-local --require publish.batch.partial=exact", 0, "", "required"},          // all releases do
+		{"diff nats rabbitmq-classic-local --require publish.dedup.lost-response=once", 1, "and lost", ""},    // none does
+		{"diff nats rabbitmq-classic-local --require deliver.redeliver.expiry=after-lease", 3, "on some", ""}, // the earlier ones do
+		{"diff nats rabbitmq-stream@4", 2, "such as 3.10", ""},
+	} {
+		stdout, stderr, code := onceline(t.Context(), strings.Fields(c.line)...)
+		if out := stdout + stderr; code != c.code || !strings.Contains(out, c.says) || c.not != "" && strings.Contains(out, c.not) {
+			t.Errorf("%s: exit %d, want %d with %q and without %q:\n%.300s\n%s", c.line, code, c.code, c.says, c.not, stdout, stderr)
+		}
+	}
+}
+
+func TestComposeRunsTheReleaseThatItsTargetsName(t *testing.T) {
+	t.Parallel()
+	file, err := os.ReadFile("../../docker-compose.yml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, target := range targets.Compose() {
+		if image := "image: rabbitmq:" + target.Release + "-"; target.Broker == "rabbitmq" && !strings.Contains(string(file), image) {
+			t.Errorf("%s: docker-compose.yml has no %q", target.Name, image)
+		}
+	}
+}
