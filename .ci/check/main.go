@@ -61,7 +61,6 @@ func run(paths []string, local, write, again bool) error {
 		return err
 	}
 	if local {
-		addCauses(r)
 		if err := pages(r, strings.Join(paths, " -report "), write); err != nil {
 			return err
 		}

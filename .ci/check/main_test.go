@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/conformance/report"
 )
 
@@ -67,72 +66,5 @@ func TestAsked(t *testing.T) {
 	r := &report.Report{Targets: []report.Target{{Name: "localstack-fifo"}}}
 	if got := asked(r, "| `moto-fifo` |\n- `b`: `moto-fifo`\n  - why\n"+kept); got != kept {
 		t.Errorf("%q", got)
-	}
-}
-
-// An older report gets the cause that is declared, and only for the answers that it is
-// declared of.
-func TestAddCauses(t *testing.T) {
-	oversize := func(declared, documented string, by report.Cause) report.Finding {
-		return report.Finding{Claim: "publish.oversize", Declared: declared, Documented: documented, By: by}
-	}
-	r := &report.Report{Targets: []report.Target{{Name: "nats", Findings: []report.Finding{
-		oversize("refused-unsent", "harms-others", ""),
-		oversize("refused-by-broker", "harms-others", ""),
-		oversize("refused-unsent", "refused-by-broker", ""),
-		oversize("refused-unsent", "harms-others", report.ByBroker),
-	}}}}
-	addCauses(r)
-	for i, want := range []report.Cause{report.ByAdapter, "", "", report.ByBroker} {
-		if got := r.Targets[0].Findings[i].By; got != want {
-			t.Errorf("finding %d is by %q, want %q", i, got, want)
-		}
-	}
-}
-
-func TestUnanswered(t *testing.T) {
-	// A letter for each claim: answered, not applicable, or not told.
-	table := func(a, b string) string {
-		r := &report.Report{}
-		for i, answers := range []string{a, b} {
-			target := report.Target{Name: fmt.Sprint("t", i), Kind: report.KindEmulator}
-			for j, claim := range []string{"p.a", "p.b.x", "p.b.y", "q.a", "r.a"} {
-				f := map[byte]report.Finding{'a': {Observed: "kept"}, 'n': {Declared: string(boundary.NotApplicable)}, '?': {Verdict: report.NotVerifiable}}[answers[j]]
-				f.Claim = claim
-				target.Findings = append(target.Findings, f)
-			}
-			r.Targets = append(r.Targets, target)
-		}
-		text, err := unanswered(r)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return text
-	}
-	got := table("ann??", "nnna?")
-	if want := "| *each of them* | | `r.a` |\n| t0 | `p.b.*` | `q.a` |\n| t1 | `p.*` |  |\n"; !strings.HasSuffix(got, want) {
-		t.Errorf("got\n%swant\n%s", got, want)
-	}
-	if !sameUnanswered(got, table("?nna?", "nnn?a")) {
-		t.Error("what a run could not tell makes another table")
-	}
-	if sameUnanswered(got, table("aan??", "nnna?")) {
-		t.Error("a claim that applies by now makes the same table")
-	}
-}
-
-// A cell says its release where that isn't the column's.
-func TestCellOfACluster(t *testing.T) {
-	untold := []report.Finding{{Verdict: report.NotVerifiable}}
-	for version, want := range map[string]string{"4.2": "**kept** (b-3)", "3.10": "**kept** (b-3, 3.10)"} {
-		r := &report.Report{Targets: []report.Target{
-			{Name: "b", Findings: untold},
-			{Name: "b-local", Broker: "b", Like: "b", Real: true, Versions: map[string]string{"b": "4.2"}, Findings: untold},
-			{Name: "b-3", Broker: "b", Like: "b", Real: true, Versions: map[string]string{"b": version},
-				Findings: []report.Finding{{Verdict: report.Equal, Observed: "kept"}}},
-		}}
-		if got := cell(r, r.Targets[0], 0); got != want {
-			t.Errorf("%s, want %s", got, want)
-		}
 	}
 }

@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/onceline/onceline/broker/boundary"
-	"github.com/onceline/onceline/cmd/onceline/targets"
 	"github.com/onceline/onceline/conformance"
 	"github.com/onceline/onceline/conformance/report"
 )
@@ -52,7 +51,7 @@ func sameCounted(a, b string) bool {
 
 // unasked are the further opinions on SQS that a run has left out, as it may.
 func unasked(r *report.Report) []string {
-	return slices.DeleteFunc([]string{"moto-standard", "moto-fifo", "localstack-standard", "localstack-fifo"}, func(name string) bool {
+	return slices.DeleteFunc([]string{"moto-standard", "moto-fifo", "localstack-standard", "localstack-fifo", "localstack-fifo-groups"}, func(name string) bool {
 		return slices.ContainsFunc(r.Targets, func(t report.Target) bool { return t.Name == name })
 	})
 }
@@ -102,25 +101,6 @@ func (p page) update(r *report.Report, path string, write bool) error {
 	}
 	line, _ := report.SameLedger([]byte(old), []byte(now))
 	return fmt.Errorf("%s shows another result than %s, first in %q; mend it with: go run ./.ci/check -report %s -local -write", p.file, path, line, path)
-}
-
-// addCauses says whose doing an answer is where the report is older than the
-// declaration that says so, and was made for the same two answers.
-func addCauses(r *report.Report) {
-	for _, d := range targets.Declared() {
-		at := slices.IndexFunc(r.Targets, func(t report.Target) bool { return t.Name == d.Name })
-		if at < 0 {
-			continue
-		}
-		t := &r.Targets[at]
-		entries := d.Boundary.At(t.Versions[t.Broker]).Entries
-		for i := range t.Findings {
-			f := &t.Findings[i]
-			if e := entries[boundary.Claim(f.Claim)]; f.By == "" && f.Declared == string(e.Declared) && f.Documented == string(e.Documented) {
-				f.By = report.Cause(e.By)
-			}
-		}
-	}
 }
 
 func ledger(r *report.Report) (string, error) {

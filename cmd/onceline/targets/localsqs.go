@@ -2,6 +2,7 @@ package targets
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/onceline/onceline/broker/boundary"
@@ -28,17 +29,20 @@ func localSQS(p Progress) []conformance.Target {
 		one := &sharedServer[*localstack.Server]{name: by.name, start: func(ctx context.Context) (*localstack.Server, error) {
 			return by.start(ctx, p.For(by.name))
 		}}
-		ts = append(ts, sqsServer(one, sqsStandardTarget(), ""), sqsServer(one, sqsFIFOTarget(), ".fifo"))
+		ts = append(ts, sqsServer(one, sqsStandardTarget(), "", ""), sqsServer(one, sqsFIFOTarget(), ".fifo", ""))
+		if by.name == "localstack" {
+			ts = append(ts, sqsServer(one, sqsFIFOGroupsTarget(), ".fifo", "?high-throughput=true"))
+		}
 	}
 	return ts
 }
 
 // sqsServer completes a target on a server of the SQS API. The window of five minutes
 // can't be set, and is too long to be waited for.
-func sqsServer(by *sharedServer[*localstack.Server], t conformance.Target, suffix string) conformance.Target {
+func sqsServer(by *sharedServer[*localstack.Server], t conformance.Target, suffix, query string) conformance.Target {
 	t.Like, t.Name = t.Name, by.name+t.Name[len("sqs"):]
 	t.Kind, t.WishLease, t.Lease, t.Window, t.Patience = report.KindLocal, true, sqsServerLease, 0, sqsServerPatience
-	t.Deviations = sqsDeviations[t.Name]
+	t.Deviations = sqsDeviations[strings.TrimSuffix(t.Name, "-groups")]
 	// Ten thousand take LocalStack half a minute of a processor, and moto and ElasticMQ's
 	// FIFO queues a minute for a thousand.
 	t.Soak, t.Long = 1000, by.name != "elasticmq"
@@ -46,7 +50,7 @@ func sqsServer(by *sharedServer[*localstack.Server], t conformance.Target, suffi
 		t.Soak, t.ProbeWithin = 200, 2*time.Minute
 	}
 	return by.runs(t, func(_ context.Context, e *localstack.Server) (*conformance.Instance, error) {
-		i := network(e, "")
+		i := network(e, query)
 		i.Entity = oneName(suffix)
 		return i, nil
 	})
