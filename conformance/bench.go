@@ -133,9 +133,9 @@ func (b *Bench) Ensure(ctx context.Context, change func(*broker.Entity)) (broker
 		b.Note("Ensure is tried again: %v", err)
 		err = c.Ensure(ctx, e)
 	}
-	if errors.Is(err, broker.ErrUnsupported) && b.Target.WishLease && (change == nil || b.refusesLease(ctx, c)) {
+	if errors.Is(err, broker.ErrUnsupported) && b.Target.WishLease && (change == nil || b.refusesPlain(ctx, c)) {
 		// Not wrapped: a probe would take it for the answer to its own wish.
-		return nil, fmt.Errorf("ensure %s: the target's lease can't be wished for: %v", e.Topic, err)
+		return nil, fmt.Errorf("ensure %s: unsupported without a wish of the probe, with the target's lease: %v", e.Topic, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("ensure %s: %w", e.Topic, err)
@@ -152,8 +152,8 @@ func (b *Bench) plain(e broker.Entity) broker.Entity {
 	return e
 }
 
-// refusesLease reports whether an entity is unsupported without any wish of the probe.
-func (b *Bench) refusesLease(ctx context.Context, c broker.Conn) bool {
+// refusesPlain reports whether an entity is unsupported without any wish of the probe.
+func (b *Bench) refusesPlain(ctx context.Context, c broker.Conn) bool {
 	e := b.plain(b.Instance.entity(b.name + "plain"))
 	err := c.Ensure(ctx, e)
 	if err == nil {

@@ -291,7 +291,8 @@ func (p *piped) cutAt(ctx context.Context, at PipelineStep, skip int) error {
 // something is missing.
 func (p *piped) collect(ctx context.Context, r *running) error {
 	last := p.sent[len(p.sent)-1].ID
-	for deadline := time.Now().Add(pipelineDone); len(p.seen[last]) == 0; {
+	within := pipelineDone + p.Target.Session // of one that was killed
+	for deadline := time.Now().Add(within); len(p.seen[last]) == 0; {
 		if _, err := p.take(ctx, p.Target.patience()/4); err != nil {
 			return err
 		}
@@ -303,7 +304,7 @@ func (p *piped) collect(ctx context.Context, r *running) error {
 		default:
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("the output of %q, which is the last, didn't come for %s", last, pipelineDone)
+			return fmt.Errorf("the output of %q, which is the last, didn't come for %s", last, within)
 		}
 	}
 	for deadline := time.Now().Add(2 * p.Target.patience()); len(p.missing()) > 0 && time.Now().Before(deadline) && ctx.Err() == nil; {

@@ -286,10 +286,9 @@ func (b *Bench) attempt(ctx context.Context, p Probe, timeout time.Duration) err
 		}
 	}
 	err = b.concluded(ctx, err)
-	// A probe may have to wait for four leases or sessions. One that hadn't the time has not failed.
+	// A probe may have to wait for four leases or sessions.
 	if held := max(b.Target.Lease, b.Target.Session); errors.Is(err, overdue) && b.Instance.Advance == nil && timeout < 4*held {
-		b.unverifiable(fmt.Sprintf("%v, and this broker waits %s for a consumer: ask again with a timeout of %s", overdue, held, 10*held), p.Claims...)
-		return nil
+		return fmt.Errorf("%w; this broker waits %s for a consumer, which may need a timeout of %s", err, held, 10*held)
 	}
 	return err
 }

@@ -110,31 +110,23 @@ func TestProbeIsBounded(t *testing.T) {
 	})
 }
 
-// A probe whose time was too short for the broker's leases can't tell; any other failure is one.
+// A probe whose time may have been too short for the broker's leases fails, and says so.
 func TestProbeWithoutTimeForTheLease(t *testing.T) {
-	wait := func(ctx context.Context, b *Bench) error {
-		<-ctx.Done()
-		b.Answer(boundary.SettleAnswer, boundary.Never, "nothing came")
-		return nil
-	}
-	for name, c := range map[string]struct {
+	p := Probe{"made-up", claims(boundary.SettleAnswer), 0, func(ctx context.Context, _ *Bench) error { <-ctx.Done(); return nil }}
+	for _, c := range []struct {
 		target Target
 		clock  func(time.Duration)
-		run    func(context.Context, *Bench) error
-		want   report.Verdict
-		reason string
+		ends   string
 	}{
-		"long lease":    {Target{Lease: time.Minute}, nil, wait, report.NotVerifiable, "a timeout of 10m0s"},
-		"long session":  {Target{Session: 45 * time.Second}, nil, wait, report.NotVerifiable, "waits 45s"},
-		"short lease":   {Target{Lease: 15 * time.Second}, nil, wait, report.Failed, "longer than 1m0s"},
-		"movable clock": {Target{Lease: time.Minute}, func(time.Duration) {}, wait, report.Failed, "longer than 1m0s"},
-		"broken":        {Target{Lease: time.Minute}, nil, func(context.Context, *Bench) error { return broker.ErrClosed }, report.Failed, "closed"},
+		{Target{Lease: time.Minute}, nil, "a timeout of 10m0s"},
+		{Target{Session: 45 * time.Second}, nil, "a timeout of 7m30s"},
+		{Target{Lease: 15 * time.Second}, nil, "longer than 1m0s"},
+		{Target{Lease: time.Minute}, func(time.Duration) {}, "longer than 1m0s"},
 	} {
 		bubbletest.Run(t, func(t *testing.T) {
-			p := Probe{"made-up", claims(boundary.SettleAnswer), 0, c.run}
 			f := runProbe(t.Context(), &c.target, &Instance{Advance: c.clock}, p, Options{Timeout: time.Minute})[0]
-			if f.Verdict != c.want || f.Observed != "" || !strings.Contains(f.Reason, c.reason) {
-				t.Errorf("%s: %s, %q: %s", name, f.Verdict, f.Observed, f.Reason)
+			if f.Verdict != report.Failed || !strings.HasSuffix(f.Reason, c.ends) {
+				t.Errorf("%s: %s; want a failure that ends in %q", f.Verdict, f.Reason, c.ends)
 			}
 		})
 	}

@@ -38,8 +38,8 @@ type Target struct {
 	// entities of its own.
 	// An error that is ErrAbsent makes the target absent: shown, no failure.
 	Start func(ctx context.Context) (*Instance, error)
-	// Fit, if not nil, changes the run's copy of the target to suit what Start has found:
-	// which lease there is may be a matter of the broker's release.
+	// Fit, if not nil, changes the copy of the target that claims are asked of to suit
+	// what Start has found: its lease may be a matter of the broker's release.
 	Fit func(t *Target, found *Instance)
 	// Server names the broker, where the target shares it with all others of the same
 	// name: what disturbs it disturbs all of them, so that their probes take turns.

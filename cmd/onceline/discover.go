@@ -48,7 +48,7 @@ failed to run, or the run was interrupted.`,
 	flags.StringSliceVar(&f.claims, "claim", nil, "only these claims, as globs (default all)")
 	flags.BoolVar(&f.costs, "yes-this-costs-money", false, "agree to what a --target in a cloud may cost")
 	flags.BoolVar(&f.json, "json", false, "print JSON")
-	flags.DurationVar(&f.timeout, "timeout", time.Minute, "bound of each probe")
+	flags.DurationVar(&f.timeout, "timeout", time.Minute, "bound of each probe, unless its target needs a longer one")
 	flags.IntVar(&f.parallel, "parallel", 8, "probes at a time")
 	if err := cmd.MarkFlagRequired("target"); err != nil {
 		panic(err) // only for a flag that doesn't exist

@@ -94,7 +94,7 @@ nothing could be asked. What this machine lacks counts for nothing beside other 
 	flags.StringVar(&f.out, "out", "onceline-report", "folder for index.html, report.json, report.md and junit.xml")
 	flags.BoolVar(&f.json, "json", false, "print report.json instead of the matrix")
 	flags.Uint64Var(&f.seed, "seed", 0, "repeat the random choices of an earlier run (default a new seed, printed)")
-	flags.DurationVar(&f.timeout, "timeout", time.Minute, "bound of each probe")
+	flags.DurationVar(&f.timeout, "timeout", time.Minute, "bound of each probe, unless its target needs a longer one")
 	flags.IntVar(&f.parallel, "parallel", 8, "probes at a time on each server")
 	flags.IntVar(&f.servers, "servers", 3, "with --local, how many servers run at a time")
 	flags.BoolVarP(&f.verbose, "verbose", "v", false, "a line for each finding, with what was seen")

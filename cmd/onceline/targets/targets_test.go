@@ -146,8 +146,8 @@ func TestByURL(t *testing.T) {
 func TestTimesByURL(t *testing.T) {
 	t.Parallel()
 	type times struct {
-		lease, session time.Duration
-		wished         bool
+		lease, session, within time.Duration
+		wished                 bool
 	}
 	for _, c := range []struct {
 		raw, release string
@@ -155,24 +155,22 @@ func TestTimesByURL(t *testing.T) {
 	}{
 		{"rabbitmq://h", "3.10.8", times{lease: 30 * time.Minute}},
 		{"rabbitmq://h?consumer-timeout=2m", "3.10.8", times{lease: 2 * time.Minute}},
-		{"rabbitmq://h?consumer-timeout=5s", "4.3.0", times{lease: 5 * time.Second}},
-		{"rabbitmq://h", "3.12.0", times{lease: time.Minute, wished: true}},
+		{"rabbitmq://h?consumer-timeout=5s", "4.3.0", times{lease: 5 * time.Second, within: 50 * time.Second}},
+		{"rabbitmq://h", "3.12.0", times{lease: time.Minute, within: 10 * time.Minute, wished: true}},
 		{"rabbitmq://h?queue=classic", "3.10.8", times{lease: 30 * time.Minute}},
-		{"rabbitmq://h?queue=classic", "4.2.5", times{lease: time.Minute, wished: true}},
-		{"rabbitmq://h?queue=classic", "4.3.0", times{session: 30 * time.Second}},
-		{"rabbitmq://h?queue=classic", "", times{session: 30 * time.Second}},
-		{"rabbitmq://h?queue=stream&heartbeat=1s", "3.10.8", times{session: 3 * time.Second}},
-		{"kafka://h", "", times{session: 45 * time.Second}},
-		{"kafka://h?session=6s", "", times{session: 6 * time.Second}},
+		{"rabbitmq://h?queue=classic", "4.2.5", times{lease: time.Minute, within: 10 * time.Minute, wished: true}},
+		{"rabbitmq://h?queue=classic", "4.3.0", times{session: 30 * time.Second, within: 5 * time.Minute}},
+		{"rabbitmq://h?queue=classic", "", times{session: 30 * time.Second, within: 5 * time.Minute}},
+		{"rabbitmq://h?queue=stream&heartbeat=1s", "3.10.8", times{session: 3 * time.Second, within: 30 * time.Second}},
+		{"kafka://h", "", times{session: 45 * time.Second, within: 450 * time.Second}},
+		{"kafka://h?session=6s", "", times{session: 6 * time.Second, within: time.Minute}},
 	} {
 		target, err := targets.ByURL(c.raw)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if target.Fit != nil {
-			target.Fit(&target, &conformance.Instance{Versions: map[string]string{target.Broker: c.release}})
-		}
-		if got := (times{target.Lease, target.Session, target.WishLease}); got != c.want {
+		target.Fit(&target, &conformance.Instance{Versions: map[string]string{target.Broker: c.release}})
+		if got := (times{target.Lease, target.Session, target.ProbeWithin, target.WishLease}); got != c.want {
 			t.Errorf("%s of release %q: %+v, want %+v", c.raw, c.release, got, c.want)
 		}
 	}

@@ -33,6 +33,15 @@ func ByURL(raw string) (conformance.Target, error) {
 		return conformance.Target{}, err
 	}
 	t.Kind, t.Real, t.Stores = report.KindLocal, true, Stores()
+	fit := t.Fit
+	t.Fit = func(t *conformance.Target, found *conformance.Instance) {
+		if fit != nil {
+			fit(t, found)
+		}
+		if held := max(t.Lease, t.Session); held <= longestHold {
+			t.ProbeWithin = 10 * held
+		}
+	}
 	t.Start = func(ctx context.Context) (*conformance.Instance, error) {
 		i, err := startElsewhere(ctx, t.Broker, raw)
 		if err != nil {
@@ -46,6 +55,9 @@ func ByURL(raw string) (conformance.Target, error) {
 	}
 	return t.Target, nil
 }
+
+// longestHold is the longest lease or session that probes get the time for unasked.
+const longestHold = time.Minute
 
 // remote is a target of a URL, and how it names entities.
 type remote struct {
