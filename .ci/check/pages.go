@@ -41,8 +41,8 @@ func sameAnswers(a, b string) bool {
 }
 
 // counts are how many claims two targets both answered, which differs by what a run
-// could not tell.
-var counts = regexp.MustCompile(`\d+ of \d+ \|( \d+ \|)?`)
+// could not tell; and the row of one without a partner, which a run may have left out.
+var counts = regexp.MustCompile(`\d+ of \d+ \|( \d+ \|)?|.*\| nothing that runs here \|.*\n`)
 
 // sameCounted compares two tables but for their counts.
 func sameCounted(a, b string) bool {
