@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/onceline/onceline/localstack"
@@ -16,7 +15,7 @@ import (
 // A package manager that doesn't come to its end, as one that is interrupted, leaves no
 // temporary files.
 func TestInstallersLeaveNothing(t *testing.T) {
-	const litter = `: > "$TMPDIR/litter" && echo littered; exit 1`
+	const litter = `: > "$TMPDIR/litter" && : > "$LITTERED"; exit 1`
 	root := t.TempDir()
 	for name, script := range map[string]string{
 		"python3":    litter,
@@ -38,10 +37,14 @@ func TestInstallersLeaveNothing(t *testing.T) {
 			return err
 		},
 	} {
-		dir := t.TempDir()
+		dir, littered := t.TempDir(), filepath.Join(root, name+".littered")
 		t.Setenv("TMPDIR", dir)
-		if err := start(localstack.CacheDir(dir)); !errors.Is(err, localstack.ErrNotInstalled) || !strings.Contains(err.Error(), "littered") {
+		t.Setenv("LITTERED", littered)
+		if err := start(localstack.CacheDir(dir)); !errors.Is(err, localstack.ErrNotInstalled) {
 			t.Errorf("%s: %v", name, err)
+		}
+		if _, err := os.Stat(littered); err != nil {
+			t.Errorf("%s made no temporary file, so the test shows nothing: %v", name, err)
 		}
 		if err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 			if err == nil && !d.IsDir() {
