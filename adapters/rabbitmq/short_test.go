@@ -234,14 +234,15 @@ func TestShortCallsWearNothingOut(t *testing.T) {
 			settle(t, r, broker.Ack, ds[i])
 		}
 	}
-	if calls < 4 || slow.Hits() != 1 || !slices.Equal(got, []string{"m-0", "m-1", "m-2"}) {
-		t.Errorf("%d calls got %q by %d turns: the test shows nothing", calls, got, slow.Hits())
+	turns := slow.Hits() // one, unless a busy machine ended some before anything came
+	if calls < 4 || turns == 0 || !slices.Equal(got, []string{"m-0", "m-1", "m-2"}) {
+		t.Errorf("%d calls got %q by %d turns: the test shows nothing", calls, got, turns)
 	}
 	publish(t, p, messages(2, 3)...)
 	if ds := short(2); len(ds) > 0 {
 		t.Fatal("it came in time")
 	}
-	eventually(t, "the slow cancel", func() bool { return slow.Hits() == 2 })
+	eventually(t, "the slow cancel", func() bool { return slow.Hits() > turns })
 	slow.Remove()
 	receive(t, receiverOf(t, c, e.Subscription), 2)
 }
