@@ -151,7 +151,7 @@ func BoundaryStream() boundary.Boundary {
 			},
 			boundary.SettleFinal: {
 				Declared: boundary.Final, Documented: boundary.Final, Sources: []string{"RMS-F-05", "RMS-F-10"},
-				Note: "Confirmed is final, Pending is not. The stored offset is lost when the stream's retention passes it, and with it no message that is still there.",
+				Note: "Confirmed is final, Pending is not. The stored offset is lost when the stream's retention passes it, and with it no message that is still there. In one soak confirmed messages came again after a cluster's leader was killed (docs/divergence.md).",
 			},
 			boundary.EffectCrashAfterEffect: {
 				Declared: boundary.Twice, Documented: boundary.Twice, Sources: []string{"RMS-F-10"},
