@@ -16,9 +16,9 @@ const closeGrace = 5 * time.Second
 // Close ends Receive, lets the settles under way have their answers, and gives
 // back what was neither settled nor has outlived its lease, so that another
 // receiver has it at once: the server itself would wait for the lease to end
-// (NATS-F-27). That costs each message an attempt. Where a pull is under way that
-// can't be taken back, Close waits for its end, half a second at most. It returns
-// an error if something could not be given back.
+// (NATS-F-27). That costs each message an attempt. Where a pull is under way,
+// Close waits for its end, half a second at most. It returns an error if something
+// could not be given back.
 func (r *receiver) Close(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, closeGrace)
 	defer cancel()

@@ -96,19 +96,19 @@
 //
 // # Receiving and settling
 //
-// Receive pulls what it was asked for and nothing ahead. A pull waits for a
-// quarter of the lease at most, and is made again. It doesn't wait for a rest
-// that the server has no messages for; where the limit of unsettled deliveries
+// Receive pulls what it was asked for and nothing ahead. A pull waits for half a
+// second and a quarter of the lease at most, and is made again. It doesn't wait for a
+// rest that the server has no messages for; where the limit of unsettled deliveries
 // ends a pull in its middle, the server says nothing, and the rest is waited for
-// for a tenth of a second. What arrives after a Receive was cancelled is given
-// back, at the cost of an attempt.
+// for a tenth of a second.
 //
-// On a server without a cluster the pull of a cancelled Receive is taken back. In
-// a cluster that can strand a message until its lease ends (NATS-F-48). There a
-// pull waits for half a second at most, and stays open when its Receive is
-// cancelled, or has returned without the rest of it. The next Receive takes it
-// over; what comes before that is given back as soon as the pull is over. Close
-// waits for the pull's end.
+// A pull is never taken back: in a cluster that can strand a message until its lease
+// ends (NATS-F-48), and on a slow line it costs an attempt of all that is on its way.
+// It stays open when its Receive has ended, and the next Receive takes it over. What
+// comes before that is given back when the pull is over, at the cost of an attempt:
+// at once where the Receive was cancelled, and a fifth of a second later where it
+// returned messages or reached its deadline, for such a caller is likely to be back.
+// Close waits for the pull's end.
 //
 // Every settle asks the server for an answer, so an outcome is Confirmed. The
 // settles of a batch share reply subjects by 32: if one answer is lost, all 32

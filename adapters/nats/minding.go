@@ -6,18 +6,18 @@ import (
 	natsgo "github.com/nats-io/nats.go"
 )
 
-// grace is how long the messages of a pull that is over are kept for a caller who
-// has just got others and is likely to be back, before they are given back.
-const grace = 200 * time.Millisecond
+// maxGrace is how long the messages of a pull that is over are kept for a caller who
+// is likely to be back, before they are given back.
+const maxGrace = 200 * time.Millisecond
 
 // minding looks after a pull that is open while nobody receives: its Receive was
-// cancelled, or the server stopped in the middle of it.
+// cancelled or out of time, or the server stopped in the middle of it.
 //
 // The protocol has no word to take a pull back. The server drops one whose reply
 // subject nobody listens to, but a consumer on another server of the cluster
 // learns of that later, and what it sends before then is thrown away on arrival:
 // nobody has it until its lease ends (NATS-F-48). So we go on listening until the
-// server has ended the pull, which it does within maxExpiryAway. The next Receive
+// server has ended the pull, which it does within maxExpiry. The next Receive
 // takes the pull over with what came on it. If there is none, what came is given
 // back as soon as the pull is over and not earlier, or it would come to the same
 // pull again and lose an attempt each time.
@@ -29,9 +29,10 @@ type minding struct {
 	done chan struct{} // closed when the pull is the taker's, or nothing is left of it
 }
 
-// mind begins to look after the pull if one is open. busy tells that the caller
-// has got something. It is called at the end of Receive.
-func (r *receiver) mind(busy bool) {
+// mind begins to look after the pull if one is open. It is called at the end of
+// Receive. returning tells that the caller is likely to be back: it has got something,
+// or polls with a time limit.
+func (r *receiver) mind(returning bool) {
 	p := r.pull
 	if p == nil || !p.open() {
 		return
@@ -39,8 +40,8 @@ func (r *receiver) mind(busy bool) {
 	m := &minding{p: p, stop: make(chan struct{}), done: make(chan struct{})}
 	r.minding = m
 	keep := time.Duration(0)
-	if busy {
-		keep = min(grace, r.settings.Load().lease/4)
+	if returning {
+		keep = r.settings.Load().grace
 	}
 	r.reapers.Do(func() {
 		defer close(m.done)

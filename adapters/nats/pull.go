@@ -73,11 +73,7 @@ func (r *receiver) ask(ctx context.Context, p *pull, s *settings, n int, plain b
 	p.asked = time.Now()
 	expiry := s.expiry
 	if deadline, ok := ctx.Deadline(); ok {
-		left := deadline.Sub(p.asked)
-		if !s.away {
-			left += expiryMargin // it will be revoked
-		}
-		expiry = min(expiry, left)
+		expiry = min(expiry, deadline.Sub(p.asked))
 	}
 	expiry = max(expiry, time.Millisecond)
 	body := append(r.scratch[:0], `{"batch":`...)
@@ -133,14 +129,11 @@ func (t *taking) collect(ctx context.Context) (ending, error) {
 					armed = 1 // messages still come
 					continue
 				}
-				if armed == 2 {
-					t.leave() // the server stopped within the pull
-				} else {
-					r.revoke(p) // a stall
+				if armed == 1 { // a stall; else the server stopped within the pull
+					r.revoke(p)
 				}
 				return silent, nil
 			case <-ctx.Done():
-				t.leave()
 				if t.out.Len() > 0 {
 					return silent, nil
 				}
@@ -154,7 +147,6 @@ func (t *taking) collect(ctx context.Context) (ending, error) {
 			case <-r.closing:
 				// What came is dead for the caller, and given back by Close.
 				p.link.forget(p.epoch)
-				t.leave()
 				return silent, broker.Errorf(broker.ErrClosed, nil, "receive from %s", r.name())
 			}
 		}
@@ -180,13 +172,6 @@ func (t *taking) wasOnItsWay(ctx context.Context) bool {
 		_ = t.r.c.nc.FlushWithContext(ctx) // without an answer, what has come counts
 	}
 	return len(t.p.ch) > 0
-}
-
-// leave goes away from a pull that is still open.
-func (t *taking) leave() {
-	if !t.s.away {
-		t.r.revoke(t.p)
-	}
 }
 
 // add hands a message to the caller, or keeps it apart for the dead-letter

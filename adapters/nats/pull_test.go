@@ -2,6 +2,7 @@ package nats
 
 import (
 	"bytes"
+	"context"
 	"net"
 	"sync/atomic"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	natsgo "github.com/nats-io/nats.go"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/broker/driver"
 )
 
 // halting is a line on which all from some words on is held up until the client writes.
@@ -47,10 +49,10 @@ func (h *halting) Write(p []byte) (int, error) {
 	return h.Conn.Write(p)
 }
 
-// A gap within a pull isn't yet a server that has stopped.
-func TestSlowLineCostsNoAttempt(t *testing.T) {
-	first, late := message("first"), message("late")
-	line := &halting{at: late.Body, wrote: make(chan struct{})}
+// haltedAt is a connection over a line that halts at the body of m.
+func haltedAt(t *testing.T, m broker.Message) (broker.Conn, *halting) {
+	t.Helper()
+	line := &halting{at: m.Body, wrote: make(chan struct{})}
 	nc, err := natsgo.Connect(shared.ClientURL(), natsgo.SetCustomDialer(line), natsgo.ReconnectBufSize(-1))
 	if err != nil {
 		t.Fatal(err)
@@ -60,7 +62,14 @@ func TestSlowLineCostsNoAttempt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer closing(t, c)
+	t.Cleanup(func() { closing(t, c) })
+	return c, line
+}
+
+// A gap within a pull isn't yet a server that has stopped.
+func TestSlowLineCostsNoAttempt(t *testing.T) {
+	first, late := message("first"), message("late")
+	c, line := haltedAt(t, late)
 	e := entity(t, func(e *broker.Entity) { e.Lease = time.Minute })
 	ensure(t, c, e)
 	publish(t, publisherOf(t, c, e.Topic), first, late)
@@ -73,5 +82,38 @@ func TestSlowLineCostsNoAttempt(t *testing.T) {
 	case <-line.wrote:
 	default:
 		t.Error("nothing was held up")
+	}
+}
+
+// Who polls with a time limit is back soon: what comes between two calls waits for it.
+func TestBetweenTwoPollsCostsNoAttempt(t *testing.T) {
+	late := message("late")
+	c, line := haltedAt(t, late)
+	e := entity(t, func(e *broker.Entity) { e.Lease = time.Minute })
+	ensure(t, c, e)
+	publish(t, publisherOf(t, c, e.Topic), late)
+	opened, err := connOf(t, c).OpenReceiver(t.Context(), e.Subscription, broker.ReceiverOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := opened.(*receiver)
+	defer closing(t, r)
+	r.settings.Load().grace = time.Minute // however busy the machine is
+	var out driver.Batch
+	for !line.held.Load() {
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+		err := r.Receive(ctx, 1, &out)
+		cancel()
+		wantErr(t, err, context.DeadlineExceeded)
+	}
+	if err := client(t, c).Flush(); err != nil {
+		t.Fatal(err)
+	}
+	until(t, "the message to be minded", func() bool { return len(r.pull.ch) == 0 })
+	if err := r.Receive(t.Context(), 1, &out); err != nil {
+		t.Fatal(err)
+	}
+	if n := out.At(0).Attempt.Number; n != 1 {
+		t.Errorf("it came at attempt %d", n)
 	}
 }

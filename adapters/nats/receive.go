@@ -17,17 +17,13 @@ import (
 )
 
 const (
-	// maxExpiry bounds a pull that finds no message. It is also how soon a
-	// silent stall is noticed, in which the server has lost the pull, or the
+	// maxExpiry bounds a pull that finds no message. A pull is never taken back,
+	// so this is how long it may get messages that nobody waits for. It is also how
+	// soon a silent stall is noticed, in which the server has lost the pull, or the
 	// consumer, and says nothing (nats.go#1972): a pull without any answer by
 	// then and expiryMargin is given up, and the next one finds out.
-	maxExpiry    = 5 * time.Second
+	maxExpiry    = 500 * time.Millisecond
 	expiryMargin = time.Second
-
-	// maxExpiryAway is maxExpiry for a consumer that can be on another server
-	// than the one we are connected to. There a pull is never taken back, and
-	// this is how long it may get messages that nobody waits for.
-	maxExpiryAway = 500 * time.Millisecond
 
 	// restGap is how long the rest of a pull is waited for after a message, in
 	// addition to two round trips. It runs out on a slow line, and where the server
@@ -41,10 +37,10 @@ const (
 
 // settings are what the server has of the consumer.
 type settings struct {
-	away          bool // it can be on another server than the one we are connected to
 	lease         time.Duration
 	batch         int // most that one pull may ask for; 0: no limit
 	expiry        time.Duration
+	grace         time.Duration
 	maxDeliveries int    // enforced here
 	deadLetter    string // subject
 }
@@ -137,18 +133,12 @@ func (r *receiver) lookUp(ctx context.Context) error {
 	if cfg.AckPolicy != jetstream.AckExplicitPolicy {
 		return broker.Errorf(broker.ErrUnsupported, nil, "subscription %s: ack policy %s, want explicit", r.name(), cfg.AckPolicy)
 	}
-	s := &settings{lease: cfg.AckWait, expiry: min(maxExpiry, cfg.AckWait/4)}
-	// A server without a cluster is the leader of its own consumers for ever; in a
-	// cluster the leader can change without our connection noticing.
-	nc := r.c.nc
-	if s.away = nc.ConnectedClusterName() != "" || info.Cluster == nil || info.Cluster.Leader != nc.ConnectedServerName(); s.away {
-		s.expiry = min(s.expiry, maxExpiryAway)
-	}
+	s := &settings{lease: cfg.AckWait}
 	// A BackOff list replaces AckWait (NATS-F-22): the shortest counts.
 	for _, b := range cfg.BackOff {
 		s.lease = min(s.lease, b)
-		s.expiry = min(s.expiry, b/4)
 	}
+	s.expiry, s.grace = min(maxExpiry, s.lease/4), min(maxGrace, s.lease/4)
 	if cfg.MaxAckPending > 0 {
 		s.batch = cfg.MaxAckPending
 	}
@@ -175,7 +165,7 @@ func (r *receiver) Receive(ctx context.Context, most int, out *driver.Batch) err
 	}
 	defer func() { <-r.receiving }()
 	r.adopt()
-	defer func() { r.mind(out.Len() > 0) }()
+	defer func() { r.mind(out.Len() > 0 || errors.Is(ctx.Err(), context.DeadlineExceeded)) }()
 	if err := r.pending; err != nil {
 		r.pending = nil
 		return err
@@ -334,7 +324,7 @@ func (r *receiver) drop(p *pull) {
 // pull whose reply subject nobody listens to; what it had sent before is given
 // back. It costs each of these messages an attempt. Where the consumer is on
 // another server, what that one sends before it learns of the end is lost until
-// its lease ends (NATS-F-48): there it is for pulls that seem to be lost alone.
+// its lease ends (NATS-F-48): so it is for pulls that seem to be lost alone.
 func (r *receiver) revoke(p *pull) {
 	if r.pull == p {
 		r.pull = nil
