@@ -106,10 +106,8 @@ func (c *conn) newGroup(topic, group string, w wishes, o broker.ReceiverOptions)
 		kgo.OnPartitionsAssigned(r.assigned),
 		kgo.OnPartitionsRevoked(r.revoked),
 		kgo.OnPartitionsLost(r.lost),
+		kgo.AdjustFetchOffsetsFn(r.place),
 		kgo.WithHooks(&r.beats),
-	}
-	if o.StartFrom != nil {
-		opts = append(opts, kgo.AdjustFetchOffsetsFn(r.adjust))
 	}
 	if c.opts.Instance != "" {
 		opts = append(opts, kgo.InstanceID(c.opts.Instance))

@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -63,8 +64,9 @@ func (r *groupReceiver) assigned(ctx context.Context, cl *kgo.Client, m map[stri
 		r.pollErr = broker.Errorf(kindOf(err, broker.ErrUnavailable), err, "receive from %s: the member was thrown out of its group and can't learn where to go on; open the receiver anew", r.name)
 		return
 	}
-	for id := range kept {
+	for id, old := range kept {
 		r.parts[id] = newPart(id)
+		r.parts[id].placed = old.placed
 	}
 }
 
@@ -119,12 +121,25 @@ func (r *groupReceiver) restart(ctx context.Context, cl *kgo.Client, kept map[in
 	return to, nil
 }
 
-// adjust lets the caller say where to start.
-func (r *groupReceiver) adjust(_ context.Context, m map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
-	for id := range m[r.topic] {
-		if pos, ok := r.from(partName(id)); ok {
-			m[r.topic][id] = kgo.NewOffset().At(int64(pos.Offset)).WithEpoch(-1)
+// place is called with the offsets at which new partitions begin, and lets the caller
+// say others. Where the broker has refused to tell one, franz-go would keep the
+// partition and never fetch it (KAF-F-58): the error makes it begin anew.
+func (r *groupReceiver) place(_ context.Context, m map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+	offsets := m[r.topic]
+	if r.from != nil {
+		for id := range offsets {
+			if pos, ok := r.from(partName(id)); ok {
+				offsets[id] = kgo.NewOffset().At(int64(pos.Offset)).WithEpoch(-1)
+			}
 		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for id, p := range r.parts {
+		if _, told := offsets[id]; !told && !p.placed {
+			return nil, fmt.Errorf("the group's offset of partition %d isn't told", id)
+		}
+		p.placed = true
 	}
 	return m, nil
 }

@@ -18,6 +18,8 @@ type part struct {
 	id    int32
 	name  string
 	ended bool
+	// placed tells that franz-go has learned where to begin, and so fetches it.
+	placed bool
 	// fenced is when the broker refused a commit of a member that it doesn't
 	// know any more.
 	fenced time.Time

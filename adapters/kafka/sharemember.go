@@ -148,7 +148,8 @@ func (r *shareReceiver) assign(topics []kmsg.ShareGroupHeartbeatResponseAssignme
 	now := map[int32]struct{}{}
 	for _, t := range topics {
 		if t.TopicID != r.id {
-			continue // of a topic of the same name that was here before
+			r.stale = true // lookUp tells whether ours is the one that is gone
+			continue
 		}
 		for _, p := range t.Partitions {
 			now[p] = struct{}{}
