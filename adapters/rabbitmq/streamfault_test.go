@@ -337,3 +337,16 @@ func TestStreamErrorsAreNamed(t *testing.T) {
 		t.Errorf("receive from a deleted stream: %v", err)
 	}
 }
+
+// Credit that is refused is given again, in a new session.
+func TestStreamCreditRefused(t *testing.T) {
+	t.Parallel()
+	s, url := streamServer(t)
+	c := dialStreams(t, url)
+	e := streamEntity(t, c)
+	i := s.Faults().Inject(fault.Fault{Op: fault.Receive, API: "Credit", Kind: fault.Error, Times: 1}, nil)
+	publishAll(t, streamPub(t, c, e), streamMessages(0, 1)...)
+	if d := receiveN(t, streamRcv(t, c, e), 1)[0]; d.ID != "m0" || i.Hits() != 1 {
+		t.Errorf("%q came, after %d refusals", d.ID, i.Hits())
+	}
+}

@@ -192,8 +192,9 @@ func (r *streamReceiver) frame(l *streamLink, key uint16, body []byte) error {
 			return fmt.Errorf("%w: too many consumer updates", errFrame)
 		}
 	case scCredit | scResponse:
-		// While it isn't our turn the broker keeps the credit and says so.
-		if code := streamCode(c.u16()); code == codeNoSubscription {
+		// While it isn't our turn the broker keeps the credit and says so. After any
+		// other refusal nothing would come.
+		if code := streamCode(c.u16()); code != codePrecondition && code != codeOK {
 			return code
 		}
 	case scMetadataUpdate:

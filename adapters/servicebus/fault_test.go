@@ -315,3 +315,26 @@ func TestDeletedUnderReceive(t *testing.T) {
 		})
 	}
 }
+
+// SB-F-59: the receiver goes on, and what it had in hand can be settled.
+func TestLinkEndedAsBusy(t *testing.T) {
+	t.Parallel()
+	for _, code := range []int{503, 408} {
+		n, _, e, p, r := ends(t)
+		publish(t, p, message("in hand"))
+		held := receiveOne(t, r)
+		i := n.inject(t, fault.Fault{Op: fault.Receive, Kind: fault.Error, Code: code, Times: 1})
+		publish(t, p, message("next"))
+		ack(t, *receiveOne(t, r))
+		if i.Hits() != 1 {
+			t.Fatalf("%d: no link was ended", code)
+		}
+		if o, err := held.Extend(t.Context(), 0); err != nil || o.State != broker.Confirmed {
+			t.Errorf("%d: extend: %s, %v", code, o.State, err)
+		}
+		ack(t, *held)
+		if k := n.counts(t, e.Topic); k != (emulator.Counts{}) {
+			t.Errorf("%d: left: %+v", code, k)
+		}
+	}
+}

@@ -33,6 +33,7 @@ type inbox struct {
 	// Of the one caller of Receive, or of Close after it.
 	ask     int // how many messages the next pull asks for at most
 	credits int // at most so many were asked for and haven't come
+	losses  int // pulls in a row that found the link lost
 	stand   standing
 	trip    time.Duration // how long a session's first message took to come; 0: it hasn't yet
 

@@ -185,7 +185,9 @@ func (r *receiver) Receive(ctx context.Context, max int, out *driver.Batch) erro
 		if err != nil && lapped(err) {
 			continue
 		}
-		// Without an error the link was lost, and the next pull makes a new one.
+		if err == nil {
+			err = r.linkLost()
+		}
 		if err != nil && !heals(kindOf(err)) {
 			return broker.Errorf(kindOf(err), err, "receive from %s", r.name)
 		}
@@ -193,6 +195,24 @@ func (r *receiver) Receive(ctx context.Context, max int, out *driver.Batch) erro
 			return r.ended(ctx)
 		}
 	}
+}
+
+// linkLost is called after a pull that ended without messages or an error. As a rule the
+// SDK makes a new link then; but it keeps one that the service has ended as busy or out
+// of time, and finds it dead for ever (SB-F-59). So at the second time in a row another
+// of its receivers takes over. What is in hand is settled by its lock token.
+func (r *receiver) linkLost() error {
+	old := r.box
+	if old.losses++; old.losses < 2 {
+		return nil
+	}
+	in, err := r.src.open(r.c.client)
+	if err != nil {
+		return err
+	}
+	r.adopt(&inbox{in: in, plain: in, ask: old.ask})
+	r.letGo(old)
+	return nil
 }
 
 var pullOptions = azservicebus.ReceiveMessagesOptions{TimeAfterFirstMessage: restGap}
@@ -229,6 +249,9 @@ func (r *receiver) pull(ctx context.Context, b *inbox, max int) ([]*azservicebus
 		ms, err = b.in.ReceiveMessages(ctx, n, &pullOptions)
 		return err
 	})
+	if len(ms) > 0 || err != nil {
+		b.losses = 0
+	}
 	if len(ms) > 0 {
 		b.learn(n, len(ms))
 	} else {

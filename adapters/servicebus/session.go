@@ -290,9 +290,11 @@ func (r *receiver) tidy() {
 	}
 }
 
-// letGo ends a session's handles and closes its link, which frees its lock.
+// letGo closes an inbox's link. Of a session that ends the handles, and frees the lock.
 func (r *receiver) letGo(b *inbox) {
-	b.epoch.End()
+	if b.epoch != nil {
+		b.epoch.End()
+	}
 	r.mu.Lock()
 	delete(r.boxes, b)
 	r.mu.Unlock()

@@ -393,7 +393,7 @@ func (r *receiver) extend(ctx context.Context, as *attempts, op *driver.Op, h *h
 		asked := r.c.Now()
 		m := bare(h.msg)
 		_, err = as.call(func(ctx context.Context) error { return h.box.plain.RenewMessageLock(ctx, m, nil) })
-		if err != nil && kindOf(err) == broker.ErrUnavailable && ctx.Err() == nil {
+		if err != nil && (kindOf(err) == broker.ErrUnavailable || kindOf(err) == broker.ErrClosed) && ctx.Err() == nil { // closed: by linkLost
 			_, err = r.byToken(ctx, as, func(ctx context.Context, in *azservicebus.Receiver) error {
 				return in.RenewMessageLock(ctx, m, nil)
 			})
