@@ -81,7 +81,7 @@ func describe(ctx context.Context, cl kmsg.Requestor, topic string) (topicInfo, 
 		if rt.Topic == nil || *rt.Topic != topic {
 			continue
 		}
-		if err := kerr.ErrorForCode(rt.ErrorCode); err != nil {
+		if err := kerr.ErrorForCode(rt.ErrorCode); err != nil && !errors.Is(err, kerr.LeaderNotAvailable) {
 			return topicInfo{}, err
 		}
 		t := topicInfo{name: topic, id: rt.TopicID, leaders: make(map[int32]int32, len(rt.Partitions))}
@@ -274,7 +274,7 @@ func (c *conn) settled(ctx context.Context, topic string) error {
 	}
 	for wait := 5 * time.Millisecond; ; {
 		t, err := c.topicMeta(ctx, topic)
-		if err != nil && !notYet(err) {
+		if err != nil && !errors.Is(err, broker.ErrNotFound) {
 			return err
 		}
 		if err == nil && t.led() {
@@ -300,11 +300,6 @@ func (c *conn) settled(ctx context.Context, topic string) error {
 	return nil
 }
 
-// notYet reports what brokers say of a topic that is being made.
-func notYet(err error) bool {
-	return errors.Is(err, broker.ErrNotFound) || errors.Is(err, kerr.LeaderNotAvailable)
-}
-
 // led reports whether all partitions have a leader.
 func (t topicInfo) led() bool {
 	for _, leader := range t.leaders {
@@ -321,7 +316,7 @@ func (c *conn) heardOf(ctx context.Context, topic string) (topicInfo, error) {
 	defer cancel()
 	for wait := 5 * time.Millisecond; ; {
 		t, err := c.topicMeta(ctx, topic)
-		if !notYet(err) || !again(soon, &wait) {
+		if !errors.Is(err, broker.ErrNotFound) || !again(soon, &wait) {
 			return t, err
 		}
 	}

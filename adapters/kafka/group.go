@@ -24,6 +24,7 @@ type groupReceiver struct {
 	topic, group string
 	name         string
 	wishes       wishes
+	start        kgo.Offset // of a partition of which the group has no offset
 	from         func(string) (broker.Position, bool)
 	watch        func(broker.Assignment)
 	session      time.Duration
@@ -81,9 +82,9 @@ func (c *conn) newGroup(topic, group string, w wishes, o broker.ReceiverOptions)
 	if c.opts.NextGen {
 		r.beats.bound = time.Second
 	}
-	start := kgo.NewOffset().AtStart()
+	r.start = kgo.NewOffset().AtStart()
 	if c.opts.Latest {
-		start = kgo.NewOffset().AtEnd()
+		r.start = kgo.NewOffset().AtEnd()
 	}
 	isolation := kgo.ReadCommitted()
 	if c.opts.Uncommitted {
@@ -95,7 +96,7 @@ func (c *conn) newGroup(topic, group string, w wishes, o broker.ReceiverOptions)
 		kgo.ConsumerGroup(group),
 		kgo.ConsumeTopics(topic),
 		kgo.DisableAutoCommit(),
-		kgo.ConsumeResetOffset(start),
+		kgo.ConsumeResetOffset(r.start),
 		kgo.FetchIsolationLevel(isolation),
 		kgo.SessionTimeout(r.session),
 		kgo.HeartbeatInterval(min(3*time.Second, r.session/10)),

@@ -3,7 +3,7 @@ package kafka
 import (
 	"context"
 	"errors"
-	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -123,9 +123,31 @@ func (r *groupReceiver) restart(ctx context.Context, cl *kgo.Client, kept map[in
 
 // place is called with the offsets at which new partitions begin, and lets the caller
 // say others. Where the broker has refused to tell one, franz-go would keep the
-// partition and never fetch it (KAF-F-58): the error makes it begin anew.
-func (r *groupReceiver) place(_ context.Context, m map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
-	offsets := m[r.topic]
+// partition and never fetch it (KAF-F-58), so it is asked for here. An error makes the
+// member give up all and join anew.
+func (r *groupReceiver) place(ctx context.Context, m map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+	offsets := map[int32]kgo.Offset{}
+	maps.Copy(offsets, m[r.topic])
+	untold := map[int32]*part{}
+	r.mu.Lock()
+	for id, p := range r.parts {
+		if _, told := offsets[id]; !told && !p.placed {
+			untold[id] = p
+		}
+	}
+	r.mu.Unlock()
+	if len(untold) > 0 {
+		committed, err := r.stableOffsets(ctx, r.conn.admin, untold)
+		if err != nil {
+			return nil, err
+		}
+		for id := range untold {
+			offsets[id] = r.start
+			if o, ok := committed.Lookup(r.topic, id); ok && o.At >= 0 {
+				offsets[id] = kgo.NewOffset().At(o.At).WithEpoch(o.LeaderEpoch)
+			}
+		}
+	}
 	if r.from != nil {
 		for id := range offsets {
 			if pos, ok := r.from(partName(id)); ok {
@@ -135,13 +157,10 @@ func (r *groupReceiver) place(_ context.Context, m map[string]map[int32]kgo.Offs
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for id, p := range r.parts {
-		if _, told := offsets[id]; !told && !p.placed {
-			return nil, fmt.Errorf("the group's offset of partition %d isn't told", id)
-		}
+	for _, p := range r.parts {
 		p.placed = true
 	}
-	return m, nil
+	return map[string]map[int32]kgo.Offset{r.topic: offsets}, nil
 }
 
 // revoked commits what is settled, while the group still takes it, and ends the

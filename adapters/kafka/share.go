@@ -42,6 +42,7 @@ type shareReceiver struct {
 	assigned    map[int32]struct{} // partitions
 	leaders     map[int32]int32    // partition → broker
 	stale       bool               // leaders must be asked for
+	foreign     bool               // the assignment names another topic of the same name
 	sessions    map[int32]*shareSession
 	turn        int  // which session is asked first
 	want        int  // what a waiting Receive asks for; 0: none waits
@@ -88,6 +89,9 @@ const (
 func (c *conn) newShare(ctx context.Context, t topicInfo, group string, w wishes) (*shareReceiver, error) {
 	if err := c.knowsShares(ctx); err != nil {
 		return nil, err
+	}
+	if len(t.leaders) == 0 { // nor is its ID told then, by which an assignment names it
+		return nil, broker.Errorf(broker.ErrUnavailable, kerr.LeaderNotAvailable, "open receiver %s/%s", t.name, group)
 	}
 	var raw [16]byte
 	if _, err := rand.Read(raw[:]); err != nil {

@@ -146,9 +146,10 @@ func coordinatorOf(ctx context.Context, cl *kgo.Client, group string) (node int3
 // assign takes a new assignment. r.mu is held.
 func (r *shareReceiver) assign(topics []kmsg.ShareGroupHeartbeatResponseAssignmentTopicPartition) {
 	now := map[int32]struct{}{}
+	r.foreign = false
 	for _, t := range topics {
 		if t.TopicID != r.id {
-			r.stale = true // lookUp tells whether ours is the one that is gone
+			r.foreign = true
 			continue
 		}
 		for _, p := range t.Partitions {
@@ -199,7 +200,7 @@ func (r *shareReceiver) leave(ctx context.Context) error {
 // another one first each time.
 func (r *shareReceiver) targets() []*shareSession {
 	r.mu.Lock()
-	stale := r.stale
+	stale := r.stale || r.foreign && len(r.assigned) == 0 // then ours may be the one that is gone
 	r.stale = false
 	r.mu.Unlock()
 	if stale {
@@ -239,7 +240,11 @@ func (r *shareReceiver) lookUp() {
 	ctx, cancel := context.WithTimeout(r.life, 5*time.Second)
 	defer cancel()
 	t, err := describe(ctx, r.cl, r.topic)
-	if err == nil && t.id != r.id {
+	switch {
+	case err != nil:
+	case len(t.leaders) == 0:
+		err = kerr.LeaderNotAvailable
+	case t.id != r.id:
 		err = kerr.UnknownTopicID // deleted and made anew
 	}
 	if err != nil {

@@ -1,10 +1,16 @@
 package kafka
 
 import (
+	"cmp"
 	"errors"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/onceline/onceline/broker"
@@ -27,28 +33,34 @@ func refuseOffsets(why *kerr.Error) func(kmsg.Request) (kmsg.Response, error, bo
 	}
 }
 
-// KAF-F-58.
+// KAF-F-58: each partition begins where the group is, and the member gives up none.
 func TestRefusedOffsetIsAskedAgain(t *testing.T) {
 	t.Parallel()
 	for protocol, next := range map[string]bool{"classic": false, "consumer": true} {
 		for why, told := range map[*kerr.Error]error{kerr.CoordinatorLoadInProgress: nil, kerr.TopicAuthorizationFailed: broker.ErrUnauthorized} {
 			t.Run(protocol+"/"+why.Message, func(t *testing.T) {
 				t.Parallel()
-				c, _ := cluster(t, 2)
+				c, _ := cluster(t, 4)
 				conn := dial(t, c, func(o *Options) { o.NextGen = next })
-				publish(t, openPublisher(t, conn, "t"), messages(6, 0, "a", "b", "c", "d")...)
-				c.ControlKey(int16(kmsg.OffsetFetch), refuseOffsets(why))
-				r := openReceiver(t, conn, "t/g")
+				p, first := openPublisher(t, conn, "t"), openReceiver(t, conn, "t/g")
+				publish(t, p, messages(1, 0, "a")...)
+				wantStates(t, settle(t, first, broker.Ack, receive(t, first, 1)...), broker.Confirmed)
 				ctx := ctxOf(t, mustCome)
+				if err := first.Close(ctx); err != nil {
+					t.Fatal(err)
+				}
+				publish(t, p, messages(6, 1, "a", "b", "c", "d", "e", "f")...)
+				c.ControlKey(int16(kmsg.OffsetFetch), refuseOffsets(why))
+				var lost atomic.Int64
+				r := openReceiver(t, conn, "t/g", broker.WatchAssignment(func(a broker.Assignment) { lost.Add(int64(a.Lost)) }))
+				var came []string
 				var failed error
-				for came := 0; came < 6; {
-					ds, err := r.Receive(ctx, 6)
-					if came += len(ds); err != nil {
-						failed = err
-					}
-					if ctx.Err() != nil {
-						t.Fatalf("%d of 6 came", came)
-					}
+				for len(came) < 6 && ctx.Err() == nil {
+					ds, err := r.Receive(ctx, 10)
+					came, failed = append(came, ids(ds)...), cmp.Or(failed, err)
+				}
+				if slices.Sort(came); strings.Join(came, " ") != "m-1 m-2 m-3 m-4 m-5 m-6" || lost.Load() > 0 {
+					t.Errorf("%v came, and %d partitions were given up", came, lost.Load())
 				}
 				if !errors.Is(failed, told) {
 					t.Errorf("the caller was told %v, want %v", failed, told)
@@ -58,32 +70,41 @@ func TestRefusedOffsetIsAskedAgain(t *testing.T) {
 	}
 }
 
-// Of a topic that is being made a broker tells no ID, by which a share knows its own.
-func TestShareIsNotOpenedWithoutTheTopicsID(t *testing.T) {
-	t.Parallel()
-	c, _ := cluster(t, 1)
-	conn := shareConn(t, c)
+// tell answers a question for one topic with this.
+func tell(c *kfake.Cluster, topic kmsg.MetadataResponseTopic) {
 	c.ControlKey(int16(kmsg.Metadata), func(kreq kmsg.Request) (kmsg.Response, error, bool) {
 		asked := kreq.(*kmsg.MetadataRequest).Topics
 		if len(asked) != 1 {
 			return nil, nil, false
 		}
-		c.KeepControl()
+		at := netip.MustParseAddrPort(c.ListenAddrs()[0])
 		resp := kreq.ResponseKind().(*kmsg.MetadataResponse)
-		resp.Topics = []kmsg.MetadataResponseTopic{{Topic: asked[0].Topic, ErrorCode: kerr.LeaderNotAvailable.Code}}
+		topic.Topic = asked[0].Topic
+		resp.Brokers = []kmsg.MetadataResponseBroker{{Host: at.Addr().String(), Port: int32(at.Port())}}
+		resp.Topics = []kmsg.MetadataResponseTopic{topic}
 		return resp, nil, true
 	})
+}
+
+// Of a topic that is being made a broker tells no ID, by which a share knows its own.
+func TestShareIsNotOpenedWithoutTheTopicsID(t *testing.T) {
+	t.Parallel()
+	c, _ := cluster(t, 1)
+	conn := shareConn(t, c)
+	tell(c, kmsg.MetadataResponseTopic{ErrorCode: kerr.LeaderNotAvailable.Code})
 	if _, err := conn.OpenReceiver(ctxOf(t, mustCome), "t/g"); !errors.Is(err, broker.ErrUnavailable) || !errors.Is(err, kerr.LeaderNotAvailable) {
 		t.Errorf("open: %v", err)
 	}
 }
 
-// A share whose topic is made anew before it has a partition says so.
+// A share whose topic is made anew before it has a partition says so, also where the
+// first broker that it asks hasn't heard of that.
 func TestShareOfATopicThatIsMadeAnew(t *testing.T) {
 	t.Parallel()
 	c, _ := cluster(t, 1)
 	inner, _ := driver.Unwrap(shareConn(t, c))
 	gone := topicInfo{name: "t", id: [16]byte{1}, leaders: map[int32]int32{0: 0}}
+	tell(c, kmsg.MetadataResponseTopic{TopicID: gone.id, Partitions: make([]kmsg.MetadataResponseTopicPartition, 1)})
 	r, err := inner.(*conn).newShare(ctxOf(t, mustCome), gone, "g", wishes{})
 	if err != nil {
 		t.Fatal(err)
