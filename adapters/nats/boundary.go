@@ -122,8 +122,8 @@ func Boundary() boundary.Boundary {
 				Note: "With Entity.Ordered, which admits one unsettled delivery for the whole subscription: all keys share one line. Without it, what is given back comes out of order.",
 			},
 			boundary.DeliverCancel: {
-				Declared: boundary.GivenBack, Sources: []string{"NATS-F-14", "NATS-F-25"},
-				Note: "It costs the message an attempt.",
+				Declared: boundary.GivenBack, Sources: []string{"NATS-F-14", "NATS-F-25", "NATS-F-48"},
+				Note: "It costs the message an attempt. A pull isn't taken back: it may get messages for up to half a second after its Receive has ended, and Close waits for that.",
 			},
 			boundary.DeliverDeadLetter: {
 				Declared: boundary.Moved, Documented: boundary.KeptApart, By: boundary.ByAdapter, Sources: []string{"NATS-F-23", "NATS-F-24"},

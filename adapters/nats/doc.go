@@ -106,7 +106,7 @@
 // ends (NATS-F-48), and on a slow line it costs an attempt of all that is on its way.
 // It stays open when its Receive has ended, and the next Receive takes it over. What
 // comes before that is given back when the pull is over, at the cost of an attempt:
-// at once where the Receive was cancelled, and a fifth of a second later where it
+// at once where the Receive was cancelled, and up to a fifth of a second later where it
 // returned messages or reached its deadline, for such a caller is likely to be back.
 // Close waits for the pull's end.
 //

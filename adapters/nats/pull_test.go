@@ -98,7 +98,7 @@ func TestBetweenTwoPollsCostsNoAttempt(t *testing.T) {
 	}
 	r := opened.(*receiver)
 	defer closing(t, r)
-	r.settings.Load().grace = time.Minute // however busy the machine is
+	r.settings.Load().grace = time.Minute // for a busy machine
 	var out driver.Batch
 	for !line.held.Load() {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
@@ -106,10 +106,11 @@ func TestBetweenTwoPollsCostsNoAttempt(t *testing.T) {
 		cancel()
 		wantErr(t, err, context.DeadlineExceeded)
 	}
+	came := r.minding.p.ch
 	if err := client(t, c).Flush(); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the message to be minded", func() bool { return len(r.pull.ch) == 0 })
+	until(t, "the message to be minded", func() bool { return len(came) == 0 })
 	if err := r.Receive(t.Context(), 1, &out); err != nil {
 		t.Fatal(err)
 	}

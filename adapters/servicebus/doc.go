@@ -157,5 +157,5 @@
 // sessions an *azservicebus.Receiver; of a delivery an
 // *azservicebus.ReceivedMessage, and with sessions an
 // *azservicebus.SessionReceiver. Settling through these goes behind the fence's
-// back.
+// back. A sender or receiver whose link is lost may be closed and replaced: ask again.
 package servicebus

@@ -200,7 +200,8 @@ func (r *receiver) Receive(ctx context.Context, max int, out *driver.Batch) erro
 // linkLost is called after a pull that ended without messages or an error. As a rule the
 // SDK makes a new link then; but it keeps one that the service has ended as busy or out
 // of time, and finds it dead for ever (SB-F-59). So at the second time in a row another
-// of its receivers takes over. What is in hand is settled by its lock token.
+// of its receivers takes over. What is in hand is settled by its lock token; a settle that
+// is under way may end Unknown.
 func (r *receiver) linkLost() error {
 	old := r.box
 	if old.losses++; old.losses < 2 {
