@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -134,7 +135,14 @@ func TestRealEvictedMember(t *testing.T) {
 	e := realEntity(t, conn, broker.Entity{Partitions: 1})
 	p := openPublisher(t, conn, e.Topic)
 	publish(t, p, messages(50, 0)...)
-	a := openReceiver(t, conn, e.Subscription)
+	// A member that joins again before the other one has would get its partition back.
+	away, back := context.WithCancel(t.Context())
+	defer back()
+	a := openReceiver(t, conn, e.Subscription, broker.WatchAssignment(func(a broker.Assignment) {
+		if a.Lost > 0 {
+			<-away.Done()
+		}
+	}))
 	held := receive(t, a, 20)
 	evict(t, conn, a, e.Topic+"-g")
 	b := openReceiver(t, conn, e.Subscription)
@@ -143,6 +151,7 @@ func TestRealEvictedMember(t *testing.T) {
 	if err := b.Close(ctxOf(t, 5*time.Second)); err != nil {
 		t.Fatal(err)
 	}
+	back()
 	wantStates(t, settle(t, a, broker.Ack, held...), broker.LeaseLost)
 	publish(t, p, messages(1, 50)...)
 	if next := receive(t, a, 1); next[0].ID != "m-50" {

@@ -216,9 +216,8 @@ func TestTxnShareGroup(t *testing.T) {
 		}
 		rcv := openReceiver(t, c, in+"/g-"+in)
 		publish(t, openPublisher(t, c, in), messages(1, 0)...)
+		tx := begin(t, s.open(t, c, "x-"+in)) // which may take longer than a lease
 		ds := receive(t, rcv, 1)
-		x := s.open(t, c, "x-"+in)
-		tx := begin(t, x)
 		if err := tx.Settle(t.Context(), []broker.Settlement{{Delivery: &ds[0]}}); !errors.Is(err, broker.ErrUnsupported) {
 			t.Errorf("%v", err)
 		}
