@@ -97,18 +97,18 @@
 // # Receiving and settling
 //
 // Receive pulls what it was asked for and nothing ahead. A pull waits for half a
-// second and a quarter of the lease at most, and is made again. It doesn't wait for a
-// rest that the server has no messages for; where the limit of unsettled deliveries
+// second, or a quarter of the lease if that is less, and is made again. It doesn't wait
+// for a rest that the server has no messages for; where the limit of unsettled deliveries
 // ends a pull in its middle, the server says nothing, and the rest is waited for
 // for a tenth of a second.
 //
-// A pull is never taken back: in a cluster that can strand a message until its lease
-// ends (NATS-F-48), and on a slow line it costs an attempt of all that is on its way.
-// It stays open when its Receive has ended, and the next Receive takes it over. What
-// comes before that is given back when the pull is over, at the cost of an attempt:
-// at once where the Receive was cancelled, and up to a fifth of a second later where it
-// returned messages or reached its deadline, for such a caller is likely to be back.
-// Close waits for the pull's end.
+// A pull stays open when its Receive has ended, and the next Receive takes it over: to
+// take it back can strand a message in a cluster until its lease ends (NATS-F-48), and
+// is done only where the server hasn't ended it in time. What comes between two Receives
+// is given back when the pull is over, at the cost of an attempt: at once where the
+// Receive was cancelled, and up to a fifth of a second later where it returned messages
+// or reached its deadline, for such a caller is likely to be back. Close waits for the
+// pull's end.
 //
 // Every settle asks the server for an answer, so an outcome is Confirmed. The
 // settles of a batch share reply subjects by 32: if one answer is lost, all 32

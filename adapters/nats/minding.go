@@ -19,7 +19,7 @@ const maxGrace = 200 * time.Millisecond
 // nobody has it until its lease ends (NATS-F-48). So we go on listening until the
 // server has ended the pull, which it does within maxExpiry. The next Receive
 // takes the pull over with what came on it. If there is none, what came is given
-// back as soon as the pull is over and not earlier, or it would come to the same
+// back when the pull is over and not earlier, or it would come to the same
 // pull again and lose an attempt each time.
 //
 // It is a goroutine, one for a receiver at most, and for which Close waits.

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// maxExpiry bounds a pull that finds no message. A pull is never taken back,
+	// maxExpiry bounds a pull that finds no message. A pull outlives its Receive,
 	// so this is how long it may get messages that nobody waits for. It is also how
 	// soon a silent stall is noticed, in which the server has lost the pull, or the
 	// consumer, and says nothing (nats.go#1972): a pull without any answer by
@@ -40,9 +40,9 @@ type settings struct {
 	lease         time.Duration
 	batch         int // most that one pull may ask for; 0: no limit
 	expiry        time.Duration
-	grace         time.Duration
-	maxDeliveries int    // enforced here
-	deadLetter    string // subject
+	grace         time.Duration // maxGrace, or less for a short lease
+	maxDeliveries int           // enforced here
+	deadLetter    string        // subject
 }
 
 // receiver is the driver.Receiver.
