@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
@@ -42,6 +43,9 @@ func TestPublishCut(t *testing.T) {
 func TestPublishRefused(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		n, _, e, p, _ := ends(t)
+		// A link that hasn't worked since another one ended is replaced after a refusal. Its end
+		// could then overlap the second transfer, which would make the outcome Unknown.
+		at.Publish(t, p, at.Message("first"))
 		for code, kind := range map[int]error{503: broker.ErrBusy, 403: broker.ErrUnavailable, 413: broker.ErrTooLarge} {
 			i := n.inject(t, fault.Fault{Op: fault.Publish, Kind: fault.Error, Code: code})
 			rs, err := p.Publish(t.Context(), at.Messages(2, "m")...)
@@ -52,8 +56,9 @@ func TestPublishRefused(t *testing.T) {
 				}
 			}
 			i.Remove()
+			synctest.Wait() // until a dropped link has closed
 		}
-		if k := n.counts(t, e.Topic); k.Active != 0 {
+		if k := n.counts(t, e.Topic); k.Active != 1 {
 			t.Errorf("the service has %+v", k)
 		}
 		at.Publish(t, p, at.Messages(2, "m")...)
