@@ -45,6 +45,9 @@ func textFields(p *azservicebus.AMQPAnnotatedMessageProperties) [6]textField {
 
 // setProperties sets the system properties that hs has values for.
 func setProperties(out *azservicebus.AMQPAnnotatedMessage, hs broker.Headers) error {
+	if len(hs) == 0 {
+		return nil
+	}
 	lookUp := func(header string) (name, value string, ok bool) {
 		if name = nativePrefix + header; hs.Get(name) == "" { // see addProperties
 			name = header

@@ -52,10 +52,6 @@ func (p *publisher) Publish(ctx context.Context, msgs []broker.Message, receipts
 // SharesRequests implements driver.SharingPublisher.
 func (p *publisher) SharesRequests() bool { return true }
 
-// MaxShared implements driver.BoundedSharingPublisher. One batch is then encoded while
-// others are on their way.
-func (p *publisher) MaxShared() int { return 64 }
-
 // byBatch groups the messages of merged calls so that a group should fit in one batch.
 func (s *sending) byBatch(todo []int) (groups [][]int) {
 	size := 0

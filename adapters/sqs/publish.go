@@ -149,6 +149,10 @@ func (x *publishing) wave(ctx context.Context, places []int) {
 			places = places[1:]
 		}
 		slots <- struct{}{} // a request ends with ctx
+		if len(places) == 0 {
+			x.send(ctx, c)
+			break
+		}
 		wait.Go(func() {
 			x.send(ctx, c)
 			<-slots

@@ -11,8 +11,8 @@ import (
 	"github.com/onceline/onceline/broker"
 )
 
-// SharingPublisher is a Publisher that makes a request for each call of Publish. New
-// merges concurrent calls of one message each, so that they share requests.
+// SharingPublisher is a Publisher that makes a request or a write for each call of Publish.
+// New merges concurrent calls of one message each, so that they share those.
 type SharingPublisher interface {
 	Publisher
 	// SharesRequests is read once, after opening. Merged messages must not affect
@@ -24,7 +24,7 @@ type SharingPublisher interface {
 // return together, so merging more than fits in a request would delay some of them.
 type BoundedSharingPublisher interface {
 	SharingPublisher
-	// MaxShared is the most calls to merge. It answers from memory.
+	// MaxShared is the most calls to merge. It answers from memory, and its answer may change.
 	MaxShared() int
 }
 
@@ -34,8 +34,12 @@ type sharedKey struct{}
 // order among each other, even within a key, so none should wait for another.
 func Shared(ctx context.Context) bool { return ctx.Value(sharedKey{}) != nil }
 
-// alone is how many calls may be in flight before further ones are merged.
-const alone = 4
+const (
+	// alone is how many calls may be in flight before further ones are merged.
+	alone = 4
+	// maxSharedBody is the largest body that gains more from merging than its copy costs.
+	maxSharedBody = 64 << 10
+)
 
 // sharer merges the calls that are ready to run at the same moment. It has no timer and
 // never waits for an earlier request, so it adds no latency.
@@ -61,14 +65,15 @@ type shared struct {
 
 func (s *sharer) publish(ctx context.Context, msgs []broker.Message, receipts []broker.Receipt) {
 	defer s.inFlight.Add(-1)
-	if s.inFlight.Add(1) <= alone || len(msgs) > 1 {
+	size := s.batchSize(int(s.inFlight.Add(1)))
+	if size <= 1 || len(msgs) > 1 || len(msgs[0].Body) > maxSharedBody {
 		s.driver.Publish(ctx, msgs, receipts)
 		return
 	}
 	// The request may outlive this call, so it gets a copy.
 	m := msgs[0]
 	m.Body, m.Headers = bytes.Clone(m.Body), slices.Clone(m.Headers)
-	b, i := s.join(m)
+	b, i := s.join(m, size)
 	if b == nil {
 		s.driver.Publish(ctx, msgs, receipts)
 		return
@@ -83,24 +88,37 @@ func (s *sharer) publish(ctx context.Context, msgs []broker.Message, receipts []
 }
 
 // join adds m to the open batch and returns its place. The batch is nil during Close.
-func (s *sharer) join(m broker.Message) (*shared, int) {
+func (s *sharer) join(m broker.Message, size int) (*shared, int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.open == nil {
 		if !s.gate.enter() {
 			return nil, 0
 		}
-		s.open = &shared{done: make(chan struct{})}
+		s.open = &shared{done: make(chan struct{}), msgs: make([]broker.Message, 0, size)}
 		s.open.ctx, s.open.cancel = context.WithCancel(context.WithValue(context.Background(), sharedKey{}, true))
 		go s.send(s.open)
 	}
 	b := s.open
 	b.callers.Add(1)
 	b.msgs = append(b.msgs, m)
-	if d, ok := s.driver.(BoundedSharingPublisher); ok && len(b.msgs) >= d.MaxShared() {
+	if len(b.msgs) == cap(b.msgs) {
 		s.seal(b)
 	}
 	return b, len(b.msgs) - 1
+}
+
+// batchSize returns the most calls to merge. The calls in flight are spread over several
+// requests, so that one is encoded while the others are on their way.
+func (s *sharer) batchSize(inFlight int) int {
+	if inFlight <= alone {
+		return 1
+	}
+	n := min(max(inFlight/alone, 32), 1000)
+	if d, ok := s.driver.(BoundedSharingPublisher); ok {
+		n = min(n, d.MaxShared())
+	}
+	return n
 }
 
 // leave cancels b if nobody waits for it any more.
@@ -124,7 +142,7 @@ func (s *sharer) send(b *shared) {
 	defer s.gate.leave()
 	defer b.cancel()
 	// Yield to the callers that are runnable, for as long as they keep joining.
-	for n := int32(0); n < b.callers.Load() && n < 1000; runtime.Gosched() {
+	for n := int32(0); n < b.callers.Load(); runtime.Gosched() {
 		n = b.callers.Load()
 	}
 	s.mu.Lock()

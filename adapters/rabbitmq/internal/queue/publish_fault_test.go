@@ -1,8 +1,14 @@
 package queue
 
 import (
+	"context"
 	"errors"
+	"net"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -130,4 +136,31 @@ func TestRestOfABatch(t *testing.T) {
 	if n := ready(t, h.raw(t), e.Subscription); n != 4 {
 		t.Errorf("%d messages", n)
 	}
+}
+
+// Concurrent calls share writes, but one that gives up while the node is away must stay unsent.
+func TestCallsThatGiveUpAreRefused(t *testing.T) {
+	virtually(t, func(t *testing.T, h *host) {
+		var down atomic.Bool
+		c := h.dial(t, config.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
+			if down.Load() {
+				return nil, net.ErrClosed
+			}
+			return h.connect(ctx, network, address)
+		}))
+		at.Ensure(t, c, work)
+		p := at.OpenPublisher(t, c, work.Topic)
+		down.Store(true)
+		h.cut()
+		synctest.Wait()
+		var calls sync.WaitGroup
+		for _, m := range at.Backlog(50, 0) {
+			calls.Go(func() {
+				if rs, err := p.Publish(at.Context(t, time.Second), m); rs[0].Verdict != broker.Refused {
+					t.Errorf("%s is %v: %v", m.ID, rs[0].Verdict, err)
+				}
+			})
+		}
+		calls.Wait()
+	})
 }
