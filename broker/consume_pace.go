@@ -2,7 +2,10 @@ package broker
 
 import "time"
 
-// pace estimates how much work fits into a lease that can't be extended.
+// untimed is how long a handler is assumed to take until one has returned.
+const untimed = 10 * time.Second
+
+// pace times the handlers, and estimates how much work fits into a lease that can't be extended.
 type pace struct {
 	lease    time.Duration // the longest that a delivery of the last Receive had left
 	unleased bool          // the deliveries of the last Receive had no lease
@@ -39,7 +42,7 @@ func (c *consumer) withinLease(free, limit int) int {
 	}
 	// As many may wait as one worker gets through in half a lease, for they may all
 	// have the same key.
-	depth := 0
+	depth := int(min(c.limits.Lease/2/untimed, time.Duration(limit)))
 	if c.pace.slowest > 0 {
 		depth = int(min(c.pace.lease/2/c.pace.slowest, time.Duration(limit)))
 	}

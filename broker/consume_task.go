@@ -39,8 +39,8 @@ type consumer struct {
 	attempts    attempts
 	limits      ReceiverLimits // as of the last Receive
 	window      window
-	request     request   // the latest
-	pace        pace      // if limits.FixedLease
+	request     request // the latest
+	pace        pace
 	finished    []*task   // for the settler
 	nextBeat    time.Time // when the heart wakes by itself
 	fixedLeases bool      // the hook knows that leases can't be extended

@@ -13,7 +13,10 @@ const (
 	// maxAhead bounds the deliveries that are fetched ahead, beyond two per worker.
 	maxAhead = 2048
 
-	// maxSettling bounds the deliveries without a lease that wait for their commit.
+	// growth is how many deliveries are fetched ahead, at most, for each that has finished.
+	growth = 8
+
+	// maxSettling bounds the deliveries that wait for their settle or behind their key.
 	maxSettling = 32_768
 
 	// maxBytes bounds the bodies in flight, beyond one per worker.
@@ -22,11 +25,12 @@ const (
 
 // window measures how far Consume should fetch ahead: as many deliveries as the handlers
 // have finished within the last horizon, which is four round trips. While the window is
-// what limits the handlers, it doubles with each round trip. Once they are the limit, it
+// what limits the handlers, it multiplies with each round trip. Once they are the limit, it
 // holds about one horizon of their work, however slow they are and however few keys
 // there are.
 type window struct {
 	finished, earlier int       // handlers, in this horizon and the one before
+	parallel          int       // the most handlers that ran at once in this horizon
 	since             time.Time // the start of this horizon
 	rtt               time.Duration
 	margin            time.Duration // of the latest lease; zero if there is none
@@ -50,7 +54,7 @@ func (w *window) advance(now time.Time) {
 	horizon := w.horizon()
 	if elapsed := now.Sub(w.since); elapsed >= horizon {
 		w.earlier = int(time.Duration(w.finished) * horizon / elapsed)
-		w.finished, w.since = 0, now
+		w.finished, w.parallel, w.since = 0, 1, now
 	}
 }
 
@@ -79,16 +83,13 @@ func (c *consumer) span() (active, inFlight int) {
 	}
 	ahead := c.window.recent()
 	if c.pace.slowest > 0 {
-		// Where handlers are timed, grow faster, up to what one worker does in a horizon.
-		ahead = max(ahead, int(min(4*time.Duration(ahead), c.window.horizon()/c.pace.slowest)))
+		// Handlers that wait for deliveries finish fewer than they could.
+		possible := time.Duration(c.window.parallel) * c.window.horizon() / c.pace.slowest
+		ahead = max(ahead, int(min(growth*time.Duration(ahead), possible)))
 	}
 	active = 2*c.o.Workers + min(ahead, maxAhead)
 	active = max(active, min(c.o.Batch, c.o.MaxInFlight))
-	inFlight = max(2*active, c.o.MaxInFlight)
-	if c.window.margin == 0 {
-		// A log's records are read ahead anyway, and one commit covers any number of them.
-		inFlight = max(inFlight, active+min(c.window.recent(), maxSettling))
-	}
+	inFlight = max(2*active, c.o.MaxInFlight, active+min(c.window.recent(), maxSettling))
 	return active, inFlight
 }
 

@@ -44,7 +44,7 @@ func TestConsumeWindow(t *testing.T) {
 		roundTrips   int // at most, for all messages
 		peak         int64
 	}{
-		"grows for quick handlers":     {rtt: 20 * ms, messages: 5000, roundTrips: 40, peak: 5000},
+		"grows for quick handlers":     {rtt: 20 * ms, messages: 5000, roundTrips: 14, peak: 5000},
 		"grows with the round trip":    {rtt: 400 * ms, handler: 10 * ms, messages: 5000, roundTrips: 60, peak: 4200},
 		"keeps many workers busy":      {options: broker.ConsumeOptions{Workers: 256}, rtt: 20 * ms, handler: 10 * ms, messages: 10_000, roundTrips: 48, peak: 5120},
 		"is small for slow handlers":   {rtt: 20 * ms, handler: time.Second, messages: 160, roundTrips: 1100, peak: 40},

@@ -15,7 +15,7 @@ type worker struct {
 	ctx   context.Context
 	end   context.CancelCauseFunc
 	uses  int
-	began time.Time // of the handler, if the lease is fixed
+	began time.Time // of the handler, if it is timed
 }
 
 // usesOfContext is how many handlers in a row may share a context: a context of
@@ -111,8 +111,11 @@ func (c *consumer) begin(w *worker, t *task) error {
 	}
 	t.stage, t.worker, w.task = running, w, t
 	c.running++
-	if c.limits.FixedLease {
+	c.window.parallel = max(c.window.parallel, c.running)
+	if c.limits.FixedLease || c.adaptive && c.window.recent() < maxAhead {
 		w.began = time.Now()
+	}
+	if c.limits.FixedLease {
 		c.freed()
 	}
 	return nil

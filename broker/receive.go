@@ -48,6 +48,8 @@ type ReceiverLimits struct {
 	DropsAtLimit bool
 	// FixedLease is set if leases end and can't be extended.
 	FixedLease bool
+	// Lease is how long a fixed lease lasts. Zero means that it isn't known.
+	Lease time.Duration
 }
 
 // Streamer is a receiver that can keep requests open between calls of Receive, which

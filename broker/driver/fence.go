@@ -73,7 +73,8 @@ func (l *lease) As(target any) bool {
 // Stale is broker.Delivery's.
 func (l *lease) Stale() bool {
 	r := l.receiver
-	return r.conn.fenced && l.status().phase == held && (l.token.Epoch.Ended() || r.gate.isShut() || l.expired(r.conn.now().UnixNano()))
+	return r.conn.fenced && l.status().phase == held && (l.token.Epoch.Ended() || r.gate.isShut() ||
+		l.deadline.Load() != 0 && l.expired(r.conn.now().UnixNano()))
 }
 
 // await waits until no settle of l is under way. It reports false if ctx ends first.

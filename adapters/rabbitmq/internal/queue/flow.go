@@ -48,6 +48,7 @@ type flow struct {
 	credit   int  // of the last Receive, less what it returned
 	prefetch int  // of the current consumer; 0 if there is none
 	received int  // from the current consumer
+	limited  bool // its last prefetch count of deliveries arrived within three round trips
 	excess   int  // deliveries in a row that arrived without credit
 	resizing bool // a goroutine replaces the consumer
 	stopped  bool
@@ -75,7 +76,7 @@ func (r *receiver) StopStream(ctx context.Context) {
 			return struct{}{}, nil
 		}
 		defer func() { <-r.token }()
-		err := f.cancel(0)
+		err := f.stop() // what the cancel overtakes would be requeued anyway
 		f.c.release(f.take().items)
 		return struct{}{}, err
 	}, nil)
@@ -210,13 +211,13 @@ func (f *flow) regulate(stalled bool) (full bool) {
 	}
 	free := f.free()
 	full = free > 0 && unsettled >= f.prefetch
-	grow := free > f.prefetch*3/2 || full && (free >= f.prefetch || stalled)
+	grow := f.limited && free > f.prefetch*3/2 || full && (free >= f.prefetch || stalled)
 	shrink := f.prefetch > 0 && (f.excess > f.prefetch/8 || f.prefetch > 2*(max(f.credit, 0)+unsettled))
 	if !grow && !shrink {
 		return full
 	}
 	f.resizing = f.c.s.client.tasks.Go(func() {
-		err := f.resize()
+		err := f.resize(!shrink)
 		if err != nil {
 			err = f.r.broken(f.c, err)
 			_ = f.c.close() // an error means that it is closed
@@ -234,6 +235,11 @@ func (f *flow) regulate(stalled bool) (full bool) {
 func (f *flow) unsettled() (n, prefetch int) {
 	f.c.mu.Lock()
 	defer f.c.mu.Unlock()
+	return f.unsettledLocked()
+}
+
+// unsettledLocked is unsettled for a caller who holds the channel's mutex.
+func (f *flow) unsettledLocked() (n, prefetch int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return max(f.received-f.c.tags.counted, 0), f.prefetch
@@ -254,7 +260,7 @@ func (f *flow) available() int {
 }
 
 // resize replaces the consumer, or only cancels it if there is no credit.
-func (f *flow) resize() error {
+func (f *flow) resize(grow bool) error {
 	r, c := f.r, f.c
 	if r.acquire(r.life) != nil {
 		return nil
@@ -263,8 +269,14 @@ func (f *flow) resize() error {
 	if !c.alive() { // a transaction has closed it
 		return nil
 	}
-	if err := f.cancel(f.available()); err != nil {
-		return err
+	end := f.cancel
+	if grow {
+		end = f.cancelIfFull
+	}
+	if f.tag != "" {
+		if err := end(); err != nil || f.tag != "" {
+			return err
+		}
 	}
 	n := f.available()
 	if n <= 0 {
@@ -282,7 +294,7 @@ func (f *flow) resize() error {
 	}
 	r.ReportContact()
 	f.mu.Lock()
-	f.prefetch, f.received, f.excess = n, 0, 0
+	f.prefetch, f.received, f.excess, f.limited = n, 0, 0, false
 	f.mu.Unlock()
 	forwarded := make(chan struct{})
 	if !c.s.client.tasks.Go(func() { defer close(forwarded); f.forward(in, trip) }) {
@@ -295,25 +307,43 @@ func (f *flow) resize() error {
 	return nil
 }
 
-// cancel ends the consumer, if there is one, and waits for its last deliveries. next is
-// the likely count of the next consumer. The caller holds the token.
+// cancel ends the consumer after its last deliveries. The caller holds the token.
 //
 // A quorum queue requeues the deliveries that a cancel overtakes, out of order and at the
 // cost of an attempt (RMQ-F-450). So settles pause, and the cancel waits for the deliveries
 // that earlier ones have made room for.
-func (f *flow) cancel(next int) error {
-	if f.tag == "" {
-		return nil
-	}
+func (f *flow) cancel() error {
 	defer f.c.pauseSettles()()
-	if n, prefetch := f.unsettled(); n < prefetch && next > prefetch { // use the wait
-		if err := f.c.setQos(next); err != nil {
+	f.awaitFull(min(max(8*f.trip, minQuiet), maxQuiet))
+	return f.stop()
+}
+
+// cancelIfFull is cancel before a larger consumer starts. It keeps a consumer that doesn't
+// soon reach its prefetch count, because then the queue is the limit.
+func (f *flow) cancelIfFull() error {
+	defer f.c.pauseSettles()()
+	time.Sleep(min(f.trip, maxQuiet) / 8) // the credit rises while the last deliveries are handled
+	if n := f.available(); n > f.c.qos {
+		if err := f.c.setQos(n); err != nil {
 			return err
 		}
 	}
-	f.awaitFull()
+	if f.awaitFull(min(2*f.trip, maxQuiet)) {
+		return f.stop()
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.limited = false
+	return nil
+}
+
+// stop cancels the consumer at once, if there is one.
+func (f *flow) stop() error {
+	if f.tag == "" {
+		return nil
+	}
 	defer f.c.s.watchdog()()
-	err := f.c.ch.Cancel(f.tag, false)
+	err := f.sendCancel()
 	if err != nil {
 		_ = f.c.close() // otherwise the deliveries might never end
 	}
@@ -326,23 +356,37 @@ func (f *flow) cancel(next int) error {
 	return err
 }
 
-// awaitFull waits until the consumer is at its prefetch count, or the queue seems empty.
-func (f *flow) awaitFull() {
+// sendCancel doesn't wait for the response if the consumer is at its prefetch count, because
+// then no delivery is on its way. The mutex keeps a nack from making room meanwhile.
+func (f *flow) sendCancel() error {
 	f.c.mu.Lock()
-	quiet := time.NewTimer(time.Until(f.c.granted.Add(min(max(8*f.trip, minQuiet), maxQuiet))))
+	if n, prefetch := f.unsettledLocked(); n >= prefetch {
+		defer f.c.mu.Unlock()
+		return f.c.ch.Cancel(f.tag, true)
+	}
+	f.c.mu.Unlock()
+	return f.c.ch.Cancel(f.tag, false)
+}
+
+// awaitFull reports whether the consumer reaches its prefetch count within limit of the
+// last settle.
+func (f *flow) awaitFull(limit time.Duration) bool {
+	f.c.mu.Lock()
+	quiet := time.NewTimer(time.Until(f.c.granted.Add(limit)))
 	f.c.mu.Unlock()
 	defer quiet.Stop()
 	for n, prefetch := f.unsettled(); n < prefetch; n, prefetch = f.unsettled() {
 		select {
 		case <-f.delivered:
 		case <-quiet.C:
-			return
+			return false
 		case <-f.c.ended:
-			return
+			return false
 		case <-f.r.closing:
-			return
+			return false
 		}
 	}
+	return true
 }
 
 // detach returns the consumer's tag, if f has one, to a caller who holds the token and is
@@ -361,6 +405,7 @@ func (f *flow) detach() (tag string) {
 // they may have been on their way.
 func (f *flow) forward(in <-chan amqp.Delivery, trip time.Duration) {
 	first, started := true, time.Now()
+	lap := started
 	for d := range in {
 		if first {
 			first = false
@@ -376,7 +421,9 @@ func (f *flow) forward(in <-chan amqp.Delivery, trip time.Duration) {
 			f.arrived.since = f.r.c.Now().Add(-trip)
 		}
 		f.arrived.items = append(f.arrived.items, held{d, f.c})
-		f.received++
+		if f.received++; f.prefetch > 0 && f.received%f.prefetch == 0 {
+			f.limited, lap = time.Since(lap) <= 3*trip, time.Now()
+		}
 		f.mu.Unlock()
 		wake(f.more)
 		wake(f.delivered)

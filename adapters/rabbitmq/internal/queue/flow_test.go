@@ -3,6 +3,7 @@ package queue
 import (
 	"context"
 	"net"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -36,9 +37,9 @@ func TestRoundTrips(t *testing.T) {
 		workers, keys, most int
 		work                time.Duration
 	}{
-		"quick handlers": {workers: 8, most: 24},
-		"keys":           {workers: 64, keys: 200, work: at.RoundTrip / 2, most: 35},
-		"many workers":   {workers: 256, work: at.RoundTrip / 2, most: 22},
+		"quick handlers": {workers: 8, most: 16},
+		"keys":           {workers: 64, keys: 200, work: at.RoundTrip / 2, most: 22},
+		"many workers":   {workers: 256, work: at.RoundTrip / 2, most: 13},
 	} {
 		t.Run(name, func(t *testing.T) {
 			distant(t, func(t *testing.T, _ *host, conn broker.Conn, p broker.Publisher) {
@@ -110,21 +111,53 @@ func TestStreamPassesStuckHandlers(t *testing.T) {
 	})
 }
 
-// No consumer is cancelled while its acks can still cause deliveries (RMQ-F-450).
+// No consumer is replaced while its acks can still cause deliveries (RMQ-F-450).
 func TestCancelWaitsForDeliveries(t *testing.T) {
 	distant(t, func(t *testing.T, _ *host, c broker.Conn, p broker.Publisher) {
-		at.Publish(t, p, at.Backlog(100, 0)...)
+		const n = 300
+		at.Publish(t, p, at.Backlog(n, 0)...)
 		r := at.Subscribe(t, c, work)
-		var stream broker.Streamer
-		if !r.As(&stream) {
-			t.Fatal("the receiver doesn't stream")
+		startStream(t, r)
+		for next, i := 0, 0; next < n; i++ {
+			ds, err := r.Receive(at.Context(t, time.Minute), []int{10, 40, 3, 80}[i%4])
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, d := range ds {
+				if d.ID != strconv.Itoa(next) || d.Attempt.Number != 1 {
+					t.Fatalf("got %s at attempt %d, want %d", d.ID, d.Attempt.Number, next)
+				}
+				next++
+			}
+			at.WantStates(t, at.Settle(t, r, broker.Ack, ds...), broker.Sent)
 		}
-		stream.StartStream()
-		at.WantStates(t, at.Settle(t, r, broker.Ack, at.Receive(t, r, 10)...), broker.Sent)
+	})
+}
+
+func startStream(t *testing.T, r broker.Receiver) (stream broker.Streamer) {
+	if !r.As(&stream) {
+		t.Fatal("the receiver doesn't stream")
+	}
+	stream.StartStream()
+	return stream
+}
+
+// A consumer that has emptied its queue never fills, so nothing may wait for that.
+func TestEmptyQueueDelaysNoAck(t *testing.T) {
+	distant(t, func(t *testing.T, _ *host, c broker.Conn, p broker.Publisher) {
+		at.Publish(t, p, at.Backlog(5, 0)...)
+		r := at.Subscribe(t, c, work)
+		stream := startStream(t, r)
+		ds, err := r.Receive(t.Context(), 100)
+		if err != nil {
+			t.Fatal(err)
+		}
 		begun := time.Now()
+		at.TryReceive(t, r, 1000, time.Millisecond) // more credit
+		at.WantStates(t, at.Settle(t, r, broker.Ack, ds...), broker.Sent)
 		stream.StopStream(t.Context())
-		if took := time.Since(begun); took != 2*at.RoundTrip {
-			t.Errorf("stopping took %v, want a round trip for the deliveries and one for the cancel", took)
+		if took := time.Since(begun); took > at.RoundTrip+time.Millisecond {
+			t.Errorf("an ack and the stop took %v, want one round trip", took)
 		}
 	})
 }

@@ -97,7 +97,7 @@ func (c *conn) OpenReceiver(ctx context.Context, subscription string, o broker.R
 
 // ReceiverLimits implements driver.LimitedReceiver.
 func (r *receiver) ReceiverLimits() broker.ReceiverLimits {
-	return broker.ReceiverLimits{MaxDeliveries: r.entity.MaxDeliveries, FixedLease: r.lease > 0}
+	return broker.ReceiverLimits{MaxDeliveries: r.entity.MaxDeliveries, FixedLease: r.lease > 0, Lease: r.lease}
 }
 
 // prefetch returns the prefetch count of the standing consumer; 0 if there is none. Ordering
