@@ -36,7 +36,7 @@ type Entity struct {
 	MaxDeliveries int           // then the message is dead-lettered
 	DeadLetter    string        // topic of dead-lettered messages, which Ensure creates too
 	Ordered       bool          // deliveries of one key keep their order, over redelivery too
-	Partitions    int           // where a topic has them
+	Partitions    int           // on Kafka and NATS; with Ordered they let keys run in parallel
 	MaxBody       int           // bytes
 
 	// Group names a consumer group, in place of Subscription. Each group gets every
@@ -71,7 +71,7 @@ func Subscribe(ctx context.Context, c Conn, e Entity, opts ...ReceiverOption) (R
 	return c.OpenReceiver(ctx, name, append([]ReceiverOption{stated}, opts...)...)
 }
 
-// AssumeSettings states how a topic was set up: its Window, MaxBody and Ordered. The
+// AssumeSettings states how a topic was set up: its Window, MaxBody, Ordered and Partitions. The
 // publisher uses them if its credentials may not look them up.
 func AssumeSettings(e Entity) PublisherOption {
 	return func(o *PublisherOptions) { o.Entity = e }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"strconv"
 	"strings"
@@ -20,7 +21,8 @@ const (
 	metaTopic         = "onceline-topic"
 	metaMaxDeliveries = "onceline-max-deliveries"
 	metaDeadLetter    = "onceline-dead-letter"
-	metaRetains       = "onceline-retains" // on a dead-letter stream that has limits in place of interest retention
+	metaPartitions    = "onceline-partitions" // on a stream, and on the first consumer of an ordered subscription
+	metaRetains       = "onceline-retains"    // on a dead-letter stream that has limits in place of interest retention
 )
 
 // Ensure creates the stream, the dead-letter stream and the consumer, in this order.
@@ -59,7 +61,7 @@ func (c *conn) Ensure(ctx context.Context, e broker.Entity) error {
 	if consumer == "" {
 		return nil
 	}
-	return c.ensureConsumer(ctx, e, s, consumer)
+	return c.ensureSubscription(ctx, e, s, consumer)
 }
 
 // exact reports whether e stands for its topic alone. A native entity also has the
@@ -102,8 +104,8 @@ func checkEntity(e broker.Entity) error {
 	if err := checkTopic(e.Topic); err != nil {
 		return err
 	}
-	if e.Partitions > 1 {
-		return broker.Errorf(broker.ErrUnsupported, nil, "ensure %s: %d partitions: a stream is one sequence", e.Topic, e.Partitions)
+	if e.Partitions > maxPartitions {
+		return broker.Errorf(broker.ErrUnsupported, nil, "ensure %s: %d partitions, over %d", e.Topic, e.Partitions, maxPartitions)
 	}
 	if e.DeadLetter != "" {
 		if err := checkTopic(e.DeadLetter); err != nil {
@@ -164,6 +166,7 @@ func (c *conn) streamConfig(e broker.Entity, name string) jetstream.StreamConfig
 	cfg := jetstream.StreamConfig{Name: name, Subjects: subjectsOf(e), Storage: jetstream.FileStorage,
 		Duplicates: e.Window, MaxMsgSize: maxMsgSize(e.MaxBody), MaxBytes: o.maxBytes, Replicas: o.replicas,
 		AllowAtomicPublish: o.batches, Metadata: map[string]string{metaTopic: e.Topic}}
+	addPartitions(&cfg, e)
 	if o.storage != nil {
 		cfg.Storage = *o.storage
 	}
@@ -206,6 +209,8 @@ func (c *conn) compareStream(cfg jetstream.StreamConfig, e broker.Entity, kind e
 		return differs("window", cfg.Duplicates, e.Window)
 	case e.MaxBody > 0 && int64(cfg.MaxMsgSize) != int64(e.MaxBody)+headerRoom:
 		return differs(fmt.Sprintf("a limit (body and %d for headers) of", headerRoom), cfg.MaxMsgSize, e.MaxBody+headerRoom)
+	case e.Partitions > 0 && topicPartitions(cfg, e.Topic) != e.Partitions:
+		return differs("a partition count of", topicPartitions(cfg, e.Topic), e.Partitions)
 	case o.replicas > 0 && cfg.Replicas != o.replicas:
 		return differs("replicas", cfg.Replicas, o.replicas)
 	case o.storage != nil && cfg.Storage != *o.storage:
@@ -222,20 +227,34 @@ func (c *conn) compareStream(cfg jetstream.StreamConfig, e broker.Entity, kind e
 // receivers share it, and the server's 1,000 is less than the window of one Consume.
 const defaultAckPending = 20_000
 
-func (c *conn) ensureConsumer(ctx context.Context, e broker.Entity, s jetstream.StreamConfig, name string) error {
-	want := c.consumerConfig(e, s, name)
-	cfg := want
+// ensureSubscription creates the subscription's consumer, and those of its other partitions.
+func (c *conn) ensureSubscription(ctx context.Context, e broker.Entity, s jetstream.StreamConfig, name string) error {
+	first, err := c.ensureConsumer(ctx, e, s, c.consumerConfig(e, s, name))
+	for i := 1; i < partitionCount(first.Metadata) && err == nil; i++ {
+		want := first
+		want.Name, want.Durable = "", partitionConsumer(name, i)
+		want.FilterSubject, want.FilterSubjects = "", []string{partitionPrefix(e.Topic) + strconv.Itoa(i)}
+		want.Metadata = maps.Clone(first.Metadata)
+		delete(want.Metadata, metaPartitions)
+		_, err = c.ensureConsumer(ctx, e, s, want)
+	}
+	return err
+}
+
+// ensureConsumer returns the settings of the consumer, and creates it if there is none.
+func (c *conn) ensureConsumer(ctx context.Context, e broker.Entity, s jetstream.StreamConfig, want jetstream.ConsumerConfig) (none jetstream.ConsumerConfig, _ error) {
+	cfg, name := want, want.Durable
 	cfg.MaxAckPending = cmp.Or(want.MaxAckPending, defaultAckPending)
 	for try := 0; ; try++ {
 		has, err := c.lookUpConsumer(ctx, s.Name, name)
 		if err == nil {
-			return compareConsumer(e, has, want, broker.ErrConflict)
+			return has, compareConsumer(e, has, want, broker.ErrConflict)
 		}
 		if errors.Is(err, jetstream.ErrNotPullConsumer) {
-			return broker.Errorf(broker.ErrConflict, err, "ensure %s: it is a push consumer", e.Subscription)
+			return none, broker.Errorf(broker.ErrConflict, err, "ensure %s: it is a push consumer", e.Subscription)
 		}
 		if !errors.Is(err, jetstream.ErrConsumerNotFound) {
-			return failure(ctx, err, "ensure %s", e.Subscription)
+			return none, failure(ctx, err, "ensure %s", e.Subscription)
 		}
 		k, err := request(ctx, c, c.api+"CONSUMER.CREATE."+s.Name+"."+name, func(ctx context.Context) (jetstream.Consumer, error) {
 			k, err := c.js.CreateConsumer(ctx, s.Name, cfg)
@@ -245,13 +264,13 @@ func (c *conn) ensureConsumer(ctx context.Context, e broker.Entity, s jetstream.
 			return k, err
 		})
 		if err == nil {
-			return compareConsumer(e, k.CachedInfo().Config, want, broker.ErrUnsupported)
+			return k.CachedInfo().Config, compareConsumer(e, k.CachedInfo().Config, want, broker.ErrUnsupported)
 		}
 		if e.Group != "" && (hasCode(err, codeFilterNotUnique) || hasCode(err, codeFiltersNotUnique)) {
-			return broker.Errorf(broker.ErrUnsupported, err, "ensure group %s of %s: a work-queue stream allows one group; use limits or interest retention", e.Group, e.Topic)
+			return none, broker.Errorf(broker.ErrUnsupported, err, "ensure group %s of %s: a work-queue stream allows one group; use limits or interest retention", e.Group, e.Topic)
 		}
 		if try > 0 || !hasCode(err, jetstream.JSErrCodeConsumerExists) {
-			return failure(ctx, err, "ensure %s: create the consumer", e.Subscription)
+			return none, failure(ctx, err, "ensure %s: create the consumer", e.Subscription)
 		}
 	}
 }
@@ -268,6 +287,12 @@ func (c *conn) consumerConfig(e broker.Entity, s jetstream.StreamConfig, name st
 		if covered(subject, s.Subjects) {
 			cfg.FilterSubjects = append(cfg.FilterSubjects, subject)
 		}
+	}
+	if n := topicPartitions(s, e.Topic); n > 1 && e.Ordered {
+		cfg.FilterSubjects = append(cfg.FilterSubjects, partitionPrefix(e.Topic)+"0")
+		cfg.Metadata[metaPartitions] = strconv.Itoa(n)
+	} else if n > 1 {
+		cfg.FilterSubjects = append(cfg.FilterSubjects, partitionPrefix(e.Topic)+"*")
 	}
 	if e.DeadLetter != "" {
 		cfg.Metadata[metaDeadLetter] = e.DeadLetter
@@ -292,7 +317,7 @@ func compareConsumer(e broker.Entity, has, want jetstream.ConsumerConfig, kind e
 	switch {
 	case has.AckPolicy != want.AckPolicy:
 		return differs("ack policy", has.AckPolicy, want.AckPolicy)
-	case !serves(has, e.Topic):
+	case !serves(has, e.Topic), missesPartitions(has, want):
 		return differs("subjects", cmp.Or(has.FilterSubject, strings.Join(has.FilterSubjects, " ")), e.Topic)
 	case want.AckWait > 0 && has.AckWait != want.AckWait:
 		return differs("lease", has.AckWait, want.AckWait)
@@ -331,9 +356,7 @@ func (c *conn) Delete(ctx context.Context, e broker.Entity) error {
 			k, err = c.lookUpConsumer(ctx, stream, consumer)
 		}
 		if err == nil && k.Metadata[metaTopic] == e.Topic {
-			_, err = request(ctx, c, c.api+"CONSUMER.DELETE."+stream+"."+consumer, func(ctx context.Context) (any, error) {
-				return nil, c.js.DeleteConsumer(ctx, stream, consumer)
-			})
+			err = c.deleteSubscription(ctx, stream, consumer, partitionCount(k.Metadata))
 		}
 		if err != nil && !errors.Is(kindOf(err), broker.ErrNotFound) {
 			return failure(ctx, err, "delete %s", e.Subscription)
@@ -348,6 +371,20 @@ func (c *conn) Delete(ctx context.Context, e broker.Entity) error {
 		}
 		if err := c.deleteStream(ctx, topic); err != nil && !errors.Is(kindOf(err), broker.ErrNotFound) {
 			return failure(ctx, err, "delete %s", topic)
+		}
+	}
+	return nil
+}
+
+// deleteSubscription deletes the first consumer last, because it shows how many there are.
+func (c *conn) deleteSubscription(ctx context.Context, stream, name string, partitions int) error {
+	for i := partitions - 1; i >= 0; i-- {
+		consumer := partitionConsumer(name, i)
+		_, err := request(ctx, c, c.api+"CONSUMER.DELETE."+stream+"."+consumer, func(ctx context.Context) (any, error) {
+			return nil, c.js.DeleteConsumer(ctx, stream, consumer)
+		})
+		if err != nil && !errors.Is(kindOf(err), broker.ErrNotFound) {
+			return err
 		}
 	}
 	return nil

@@ -108,7 +108,7 @@ func TestEnsureRefuses(t *testing.T) {
 		kind   error
 		change func(*broker.Entity)
 	}{
-		"partitions":       {broker.ErrUnsupported, func(e *broker.Entity) { e.Partitions = 2 }},
+		"partitions":       {broker.ErrUnsupported, func(e *broker.Entity) { e.Partitions = maxPartitions + 1 }},
 		"wildcard":         {broker.ErrInvalid, func(e *broker.Entity) { e.Topic = "a.*" }},
 		"all":              {broker.ErrInvalid, func(e *broker.Entity) { e.Topic = "a.>" }},
 		"space":            {broker.ErrInvalid, func(e *broker.Entity) { e.Topic = "a b" }},

@@ -220,7 +220,7 @@ func (r *receiver) copyOf(l *letter, to string) *natsgo.Msg {
 	m.Header.Set(driver.HeaderReason, short(l.reason))
 	m.Header.Set(driver.HeaderSource, driver.Escape(r.name()))
 	m.Header.Set(driver.HeaderAttempts, strconv.FormatUint(l.attempts, 10))
-	if l.msg.Subject != r.settings.Load().topic && m.Header.Get(headerSubject) == "" {
+	if l.msg.Subject != r.settings.Load().topic && partitionOf(l.msg.Subject) == "" && m.Header.Get(headerSubject) == "" {
 		m.Header.Set(headerSubject, l.msg.Subject)
 	}
 	return m

@@ -28,11 +28,12 @@ const (
 
 // publisher is the driver.Publisher.
 type publisher struct {
-	c       *conn
-	topic   string
-	stream  string // empty if the lookup was denied
-	limits  broker.Limits
-	closing chan struct{}
+	c          *conn
+	topic      string
+	stream     string // empty if the lookup was denied
+	limits     broker.Limits
+	partitions int
+	closing    chan struct{}
 
 	// The window of messages without an answer; guarded by c.mux.mu, under
 	// which answers are counted anyway.
@@ -50,7 +51,9 @@ func (c *conn) OpenPublisher(ctx context.Context, topic string, o broker.Publish
 	cfg, err := c.streamConfigOf(ctx, topic)
 	if c.lookupDenied(err) {
 		c.warnOnce("topic "+topic, err)
-		cfg = jetstream.StreamConfig{Duplicates: o.Entity.Window, MaxMsgSize: maxMsgSize(o.Entity.MaxBody)}
+		cfg = jetstream.StreamConfig{Duplicates: o.Entity.Window, MaxMsgSize: maxMsgSize(o.Entity.MaxBody),
+			Metadata: map[string]string{metaTopic: topic}}
+		addPartitions(&cfg, o.Entity)
 		if c.opts.schedules {
 			allowSchedules(&cfg, topic)
 			cfg.MaxAge = c.opts.maxAge
@@ -58,7 +61,7 @@ func (c *conn) OpenPublisher(ctx context.Context, topic string, o broker.Publish
 	} else if err != nil {
 		return nil, failure(ctx, err, "open publisher %s: look up its stream", topic)
 	}
-	p := &publisher{c: c, topic: topic, stream: cfg.Name, closing: make(chan struct{})}
+	p := &publisher{c: c, topic: topic, stream: cfg.Name, partitions: topicPartitions(cfg, topic), closing: make(chan struct{})}
 	p.limits = broker.Limits{
 		Body:    max(0, int(c.nc.MaxPayload())-headerRoom-deadLetterRoom),
 		Headers: userBlock,
@@ -73,9 +76,9 @@ func (c *conn) OpenPublisher(ctx context.Context, topic string, o broker.Publish
 
 // encode returns the NATS form of m, or ErrTooLarge.
 func (p *publisher) encode(m *broker.Message) (*natsgo.Msg, error) {
-	msg := encode(m, p.topic)
+	msg := encode(m, subjectOf(m, p.topic, p.partitions))
 	if m.NotBefore.After(time.Now()) {
-		schedule(msg, m)
+		schedule(msg, m, p.topic)
 	}
 	switch block, limit := blockSize(msg.Header), int(p.c.nc.MaxPayload())-deadLetterRoom; {
 	case block > maxBlock:
@@ -274,7 +277,7 @@ func (s *sending) answer(i int, m *natsgo.Msg) bool {
 }
 
 func (s *sending) sendsTo(subject string) bool {
-	return subject == s.p.topic || strings.HasPrefix(subject, schedulePrefix(s.p.topic))
+	return subject == s.p.topic || strings.HasPrefix(subject, schedulePrefix(s.p.topic)) || strings.HasPrefix(subject, partitionPrefix(s.p.topic))
 }
 
 // take reads one answer.
@@ -285,15 +288,16 @@ func (s *sending) take(r *broker.Receipt, msg *broker.Message, m *natsgo.Msg) {
 		return
 	}
 	a, err := parsePubAck(m.Data)
+	at := broker.Position{Partition: partitionOf(subjectOf(msg, s.p.topic, s.p.partitions)), Offset: a.Seq}
 	switch {
 	case err != nil:
 		r.Err = broker.Errorf(broker.ErrUnknownOutcome, err, "publish %q to %s", msg.ID, s.p.topic)
 	case a.Error != nil:
 		*r = refusal(a.Error, msg.ID, s.p.topic)
 	case a.Duplicate:
-		*r = broker.Receipt{Verdict: broker.Duplicate, Position: broker.Position{Offset: a.Seq}}
+		*r = broker.Receipt{Verdict: broker.Duplicate, Position: at}
 	default:
-		*r = broker.Receipt{Verdict: broker.Stored, Position: broker.Position{Offset: a.Seq}}
+		*r = broker.Receipt{Verdict: broker.Stored, Position: at}
 	}
 }
 

@@ -1,6 +1,7 @@
 package nats
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -71,7 +72,7 @@ func (r *receiver) take(ctx context.Context, p *pull, most int, plain bool, out 
 // ask begins a pull for n messages.
 func (r *receiver) ask(ctx context.Context, p *pull, s *settings, n int, plain bool) error {
 	p.asked = time.Now()
-	expiry := s.expiry
+	expiry := min(s.expiry, cmp.Or(r.turn, maxExpiry))
 	if deadline, ok := ctx.Deadline(); ok {
 		expiry = min(expiry, deadline.Sub(p.asked))
 	}
@@ -207,7 +208,10 @@ func (t *taking) add(m *natsgo.Msg, a ackInfo) {
 	d.Message = decode(m, t.r.c.opts.trustDedupID)
 	d.Topic, d.Route = m.Subject, m.Subject
 	d.Attempt = broker.Attempt{Number: int(a.delivered), Trust: broker.Exact}
-	d.Position.Offset = a.stream
+	d.Position = broker.Position{Partition: partitionOf(m.Subject), Offset: a.stream}
+	if d.Position.Partition != "" {
+		d.Topic = t.s.topic
+	}
 	d.Lease = lease
 	token.Epoch, token.Tag, token.Ref = t.p.epoch, a.stream, h
 }

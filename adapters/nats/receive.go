@@ -50,11 +50,12 @@ type settings struct {
 	dropsAt       int           // the server's own limit of deliveries; 0: none
 	deadLetter    string        // subject
 	topic         string        // empty if unknown
+	partitions    int           // that have a consumer each
 }
 
 // receiver is the driver.Receiver.
 type receiver struct {
-	driver.Monitor
+	*driver.Monitor
 	c        *conn
 	stream   string
 	consumer string
@@ -73,6 +74,7 @@ type receiver struct {
 	pending  error     // to be returned by the next Receive
 	link     *link     // that the settings were read on
 	timer    *time.Timer
+	turn     time.Duration // if set, Receive ends with its first pull, which waits this long
 
 	streaming bool
 	standing  *standing // nil until a streaming Receive needs it
@@ -125,20 +127,33 @@ func (c *conn) OpenReceiver(ctx context.Context, subscription string, o broker.R
 			return nil, failure(look, err, "open group %s of %s", e.Group, e.Topic)
 		}
 	}
-	r := &receiver{c: c, stream: stream, consumer: consumer, stated: o.Entity, next: c.api + "CONSUMER.MSG.NEXT." + stream + "." + consumer,
-		epochs: map[*driver.Epoch]*link{}, receiving: make(chan struct{}, 1), closing: make(chan struct{}), abort: make(chan struct{})}
-	r.reaping, r.giveUp = context.WithCancel(context.Background())
-	r.timer = time.NewTimer(time.Hour)
-	r.timer.Stop()
-	r.link = c.link.Load()
+	r := c.newReceiver(new(driver.Monitor), stream, consumer, o.Entity)
 	begin := time.Now()
 	if err := r.lookUp(ctx); err != nil {
 		r.giveUp()
 		return nil, err
 	}
 	r.rtt = time.Since(begin)
+	r.watchDenials()
+	if n := r.settings.Load().partitions; n > 1 {
+		return newPartitioned(r, n), nil
+	}
+	return r, nil
+}
+
+func (c *conn) newReceiver(m *driver.Monitor, stream, consumer string, stated broker.Entity) *receiver {
+	r := &receiver{Monitor: m, c: c, stream: stream, consumer: consumer, stated: stated, next: c.api + "CONSUMER.MSG.NEXT." + stream + "." + consumer,
+		epochs: map[*driver.Epoch]*link{}, receiving: make(chan struct{}, 1), closing: make(chan struct{}), abort: make(chan struct{})}
+	r.reaping, r.giveUp = context.WithCancel(context.Background())
+	r.timer = time.NewTimer(time.Hour)
+	r.timer.Stop()
+	r.link = c.link.Load()
+	return r
+}
+
+func (r *receiver) watchDenials() {
 	r.denied = make(chan error, 1)
-	r.unwatch = c.denials.watch(func(subject string, err error) {
+	r.unwatch = r.c.denials.watch(func(subject string, err error) {
 		if subject == r.next {
 			select {
 			case r.denied <- err:
@@ -146,7 +161,6 @@ func (c *conn) OpenReceiver(ctx context.Context, subscription string, o broker.R
 			}
 		}
 	})
-	return r, nil
 }
 
 // ReceiverLimits implements driver.LimitedReceiver.
@@ -176,7 +190,7 @@ func (r *receiver) lookUp(ctx context.Context) error {
 		if r.settings.Load() != nil {
 			return nil
 		}
-		cfg = r.c.consumerConfig(r.stated, jetstream.StreamConfig{}, r.consumer)
+		cfg = r.c.consumerConfig(r.stated, r.c.streamConfig(r.stated, r.stream), r.consumer)
 		cfg.AckWait = cmp.Or(cfg.AckWait, defaultLease)
 	case errors.Is(err, jetstream.ErrNotPullConsumer):
 		return broker.Errorf(broker.ErrUnsupported, err, "subscription %s", r.name())
@@ -192,7 +206,7 @@ func (r *receiver) lookUp(ctx context.Context) error {
 
 // settingsOf returns a consumer's settings, completed by the stated ones.
 func settingsOf(cfg jetstream.ConsumerConfig, stated broker.Entity) *settings {
-	s := &settings{lease: cfg.AckWait, dropsAt: max(cfg.MaxDeliver, 0)}
+	s := &settings{lease: cfg.AckWait, dropsAt: max(cfg.MaxDeliver, 0), partitions: partitionCount(cfg.Metadata)}
 	// A BackOff list replaces AckWait (NATS-F-22): the shortest counts.
 	for _, b := range cfg.BackOff {
 		s.lease = min(s.lease, b)
@@ -235,14 +249,14 @@ func (r *receiver) Receive(ctx context.Context, most int, out *driver.Batch) err
 	}
 	r.sweep()
 	var unanswered time.Time // since when pulls have had no reply
-	plain := false           // the next pull waits in line for one message
+	plain := r.turn > 0      // the next pull waits in line for one message
 	for {
 		e, err := r.step(ctx, most, plain, out)
-		plain = e == crowded
+		plain = e == crowded || r.turn > 0
 		if e != silent {
 			unanswered = time.Time{}
 		}
-		if err == nil && out.Len() > 0 {
+		if err == nil && (out.Len() > 0 || r.turn > 0 && e == ended) {
 			return nil
 		}
 		switch {

@@ -43,9 +43,9 @@ func longestDelay(cfg jetstream.StreamConfig, topic string) time.Duration {
 }
 
 // schedule turns msg, the NATS form of m, into a schedule.
-func schedule(msg *natsgo.Msg, m *broker.Message) {
+func schedule(msg *natsgo.Msg, m *broker.Message, topic string) {
 	msg.Header.Set(driver.HeaderID, driver.Escape(m.ID)) // the server's copy has no Nats-Msg-Id
 	msg.Header.Set(headerSchedule, "@at "+m.NotBefore.UTC().Format(time.RFC3339Nano))
 	msg.Header.Set(headerScheduleTarget, msg.Subject)
-	msg.Subject = schedulePrefix(msg.Subject) + rand.Text() // a schedule replaces an earlier one on its subject
+	msg.Subject = schedulePrefix(topic) + rand.Text() // a schedule replaces an earlier one on its subject
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // distant runs a test in virtual time, with a server one at.RoundTrip away.
-func distant(t *testing.T, test func(*testing.T, broker.Conn, broker.Entity, broker.Publisher)) {
+func distant(t *testing.T, test func(*testing.T, broker.Conn, broker.Entity, broker.Publisher), change ...func(*broker.Entity)) {
 	bubbletest.Run(t, func(t *testing.T) {
 		network := new(memnet.Network)
 		stack, err := localstack.StartOn(t.Context(), network, localstack.NATSName)
@@ -34,7 +34,7 @@ func distant(t *testing.T, test func(*testing.T, broker.Conn, broker.Entity, bro
 			}
 			return at.Delayed(c), nil
 		}))
-		e := entity(t)
+		e := entity(t, change...)
 		at.Ensure(t, c, e)
 		test(t, c, e, at.OpenPublisher(t, c, e.Topic))
 	})

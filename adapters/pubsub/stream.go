@@ -12,7 +12,9 @@ import (
 const maxPulls = 16
 
 // PullLimits implements driver.PullingReceiver.
-func (r *receiver) PullLimits() (batch, requests int) { return maxPull, maxPulls }
+func (r *receiver) PullLimits() driver.PullLimits {
+	return driver.PullLimits{Batch: maxPull, Requests: maxPulls}
+}
 
 // Pull implements driver.PullingReceiver. One call at a time is a Receive, which retries
 // failures and keeps pulling on an idle subscription. The others are extra pulls.

@@ -9,7 +9,9 @@ import (
 
 // PullLimits implements driver.PullingReceiver. Concurrent polls keep a FIFO queue's order,
 // because SQS returns nothing of a group that has messages in flight.
-func (r *receiver) PullLimits() (batch, requests int) { return batchSize, r.c.opts.parallel() }
+func (r *receiver) PullLimits() driver.PullLimits {
+	return driver.PullLimits{Batch: batchSize, Requests: r.c.opts.parallel()}
+}
 
 // Pull implements driver.PullingReceiver. One call at a time is a Receive, which retries
 // failures and keeps polling an idle queue. The others are extra polls.

@@ -22,22 +22,26 @@ type StreamingReceiver interface {
 // is that of [StreamingReceiver].
 type PullingReceiver interface {
 	Receiver
-	// PullLimits returns the most deliveries that one request brings, and the most
-	// requests to run at a time. With no requests the receiver doesn't stream.
-	PullLimits() (batch, requests int)
+	// PullLimits answers from memory.
+	PullLimits() PullLimits
 	// Pull is Receive with one long poll: it returns nil without a delivery when the
 	// poll ends empty. It is called concurrently, but never during a Receive.
 	Pull(ctx context.Context, max int, out *Batch) error
+}
+
+// PullLimits bounds the pulls of a [PullingReceiver].
+type PullLimits struct {
+	Batch    int // the most deliveries that one request brings
+	Requests int // the most to run at a time; with none the receiver doesn't stream
+	Idle     int // how many keep running while nothing arrives; zero means one
 }
 
 // streamer is the broker.Streamer of a receiver.
 type streamer struct{ *receiver }
 
 func (r *receiver) canStream() bool {
-	if d, ok := r.driver.(PullingReceiver); ok {
-		if _, requests := d.PullLimits(); requests > 0 {
-			return true
-		}
+	if d, ok := r.driver.(PullingReceiver); ok && d.PullLimits().Requests > 0 {
+		return true
 	}
 	_, ok := r.driver.(StreamingReceiver)
 	return ok
@@ -51,11 +55,9 @@ func (r streamer) StartStream() {
 	if r.streaming.Swap(true) {
 		return
 	}
-	if d, ok := r.driver.(PullingReceiver); ok {
-		if batch, requests := d.PullLimits(); requests > 0 {
-			r.puller.Store(newPuller(r.receiver, d, batch, requests))
-			return
-		}
+	if d, ok := r.driver.(PullingReceiver); ok && d.PullLimits().Requests > 0 {
+		r.puller.Store(newPuller(r.receiver, d))
+		return
 	}
 	r.driver.(StreamingReceiver).StartStream()
 }
@@ -92,15 +94,15 @@ func (r *receiver) stopPulling(ctx context.Context) bool {
 }
 
 // puller keeps pulls running for a streaming receiver. It runs more of them while they
-// bring messages, and a single one on an idle subscription.
+// bring messages, and few on an idle subscription.
 type puller struct {
-	r               *receiver
-	driver          PullingReceiver
-	batch, requests int
-	ctx             context.Context
-	cancel          context.CancelFunc
-	gate            gate          // of the pulls
-	ended           chan struct{} // a pull has ended
+	r      *receiver
+	driver PullingReceiver
+	limits PullLimits
+	ctx    context.Context
+	cancel context.CancelFunc
+	gate   gate          // of the pulls
+	ended  chan struct{} // a pull has ended
 
 	mu        sync.Mutex
 	running   int
@@ -110,8 +112,10 @@ type puller struct {
 	err       error
 }
 
-func newPuller(r *receiver, d PullingReceiver, batch, requests int) *puller {
-	p := &puller{r: r, driver: d, batch: max(batch, 1), requests: requests, allowed: min(2, requests), ended: make(chan struct{}, 1)}
+func newPuller(r *receiver, d PullingReceiver) *puller {
+	l := d.PullLimits()
+	l.Batch, l.Idle = max(l.Batch, 1), min(max(l.Idle, 1), l.Requests)
+	p := &puller{r: r, driver: d, limits: l, allowed: min(l.Idle+1, l.Requests), ended: make(chan struct{}, 1)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p
 }
@@ -138,7 +142,7 @@ func (p *puller) receive(ctx context.Context, credit int) ([]broker.Delivery, er
 func (p *puller) request(credit int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	size := min(p.batch, max(credit/min(p.requests, 4), 1))
+	size := min(p.limits.Batch, max(credit/min(p.limits.Requests, 4), 1))
 	for p.err == nil && p.running < p.allowed && credit-p.requested-len(p.arrived) >= size && p.gate.enter() {
 		p.running++
 		p.requested += size
@@ -161,11 +165,11 @@ func (p *puller) pull(size int) {
 	case err != nil:
 		p.err, p.allowed = err, 1
 	case b.Len() == 0:
-		p.allowed = max(p.running, 1)
+		p.allowed = max(p.running, p.limits.Idle)
 	case b.Len() < size:
-		p.allowed = min(max(p.allowed, p.running+2), p.requests)
+		p.allowed = min(max(p.allowed, p.running+2), p.limits.Requests)
 	default: // there is a backlog
-		p.allowed = min(p.allowed+8, p.requests)
+		p.allowed = min(p.allowed+8, p.limits.Requests)
 	}
 	select {
 	case p.ended <- struct{}{}:

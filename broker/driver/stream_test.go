@@ -36,7 +36,7 @@ func (c remoteConn) OpenReceiver(context.Context, string, broker.ReceiverOptions
 	return c.r, nil
 }
 
-func (r *remote) PullLimits() (batch, requests int) { return 10, 200 }
+func (r *remote) PullLimits() driver.PullLimits { return driver.PullLimits{Batch: 10, Requests: 200} }
 
 func (r *remote) Pull(ctx context.Context, max int, out *driver.Batch) error {
 	r.pulls.Add(1)

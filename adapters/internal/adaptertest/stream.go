@@ -2,6 +2,8 @@ package adaptertest
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -84,5 +86,27 @@ func StreamEnds(t testing.TB, p broker.Publisher, r broker.Receiver) {
 	}
 	if ds := TryReceive(t, r, 100, time.Second); len(ds) > 0 {
 		t.Errorf("%s were redelivered", IDs(ds))
+	}
+}
+
+// KeysPassANack checks that a nacked message of an ordered subscription holds up its own
+// key and no other. The two keys must not share a partition.
+func KeysPassANack(t testing.TB, p broker.Publisher, r broker.Receiver, held, other string) {
+	t.Helper()
+	Publish(t, p, Keyed(held, "a1", "a2")...)
+	if _, err := ReceiveOne(t, r).Nack(t.Context(), 2*time.Second); err != nil {
+		t.Fatal(err)
+	}
+	Publish(t, p, Keyed(other, "b1", "b2")...)
+	var got []string
+	for range 4 {
+		d := ReceiveOne(t, r)
+		got = append(got, fmt.Sprint(d.ID, "/", d.Attempt.Number))
+		if _, err := d.Ack(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if want := []string{"b1/1", "b2/1", "a1/2", "a2/1"}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -1,0 +1,86 @@
+package nats
+
+import (
+	"cmp"
+	"hash/crc32"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/onceline/onceline/broker"
+)
+
+// The server keeps an order over redelivery only with one unsettled delivery per consumer
+// (NATS-F-30), and can split a stream only by subject. So a topic with partitions has a
+// subject for each, and an ordered subscription has a consumer for each.
+const (
+	partitionRoot = "onceline-partition."
+	maxPartitions = 256
+)
+
+// partitionPrefix begins the subjects of a topic's partitions. They are not below the topic,
+// where they could collide with the subjects of other publishers.
+func partitionPrefix(topic string) string { return partitionRoot + streamName(topic) + "." }
+
+func addPartitions(cfg *jetstream.StreamConfig, e broker.Entity) {
+	if e.Partitions > 1 {
+		cfg.Subjects = append(cfg.Subjects, partitionPrefix(e.Topic)+"*")
+		cfg.Metadata[metaPartitions] = strconv.Itoa(e.Partitions)
+	}
+}
+
+// partitionCount returns the number of partitions in the metadata of a stream or consumer.
+func partitionCount(metadata map[string]string) int {
+	n, _ := strconv.Atoi(metadata[metaPartitions])
+	return min(max(n, 1), maxPartitions)
+}
+
+// topicPartitions returns the number of partitions that a topic has in its stream.
+func topicPartitions(s jetstream.StreamConfig, topic string) int {
+	if s.Metadata[metaTopic] != topic {
+		return 1
+	}
+	return partitionCount(s.Metadata)
+}
+
+// subjectOf returns the subject to publish m to. Messages without a key are spread by their ID.
+func subjectOf(m *broker.Message, topic string, partitions int) string {
+	if partitions <= 1 {
+		return topic
+	}
+	sum := crc32.ChecksumIEEE([]byte(cmp.Or(m.Key, m.ID)))
+	return partitionPrefix(topic) + strconv.Itoa(int(sum%uint32(partitions)))
+}
+
+// partitionOf returns the partition of a subject; "" if it is none.
+func partitionOf(subject string) string {
+	if !strings.HasPrefix(subject, partitionRoot) {
+		return ""
+	}
+	return subject[strings.LastIndexByte(subject, '.')+1:]
+}
+
+// partitionConsumer returns the name of the consumer of partition i, for an ordered
+// subscription. The subscription's own consumer has partition 0 and the topic's subject.
+func partitionConsumer(subscription string, i int) string {
+	if i == 0 {
+		return subscription
+	}
+	return streamName(subscription + "~partition-" + strconv.Itoa(i))
+}
+
+// missesPartitions reports whether an existing consumer would never get the messages of
+// some partition that the wanted one covers.
+func missesPartitions(has, want jetstream.ConsumerConfig) bool {
+	if partitionCount(has.Metadata) > 1 {
+		return false
+	}
+	return slices.ContainsFunc(want.FilterSubjects, func(subject string) bool {
+		if partitionCount(want.Metadata) > 1 {
+			subject = strings.TrimSuffix(subject, "0") + "*"
+		}
+		return strings.HasPrefix(subject, partitionRoot) && !receives(has, subject)
+	})
+}

@@ -1,0 +1,187 @@
+package nats
+
+import (
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go/jetstream"
+
+	at "github.com/onceline/onceline/adapters/internal/adaptertest"
+	"github.com/onceline/onceline/broker"
+)
+
+func orderedIn(partitions int) func(*broker.Entity) {
+	return func(e *broker.Entity) { e.Ordered, e.Partitions = true, partitions }
+}
+
+// Publishers in other languages and of other releases must agree on this.
+func TestPartitionSubjects(t *testing.T) {
+	for want, m := range map[string]broker.Message{
+		"onceline-partition.shop_orders.38": {ID: "x", Key: "123456789"}, // its CRC-32 is cbf43926
+		"onceline-partition.shop_orders.3":  {ID: "a"},                   // e8b7be43
+	} {
+		if got := subjectOf(&m, "shop.orders", 64); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+func TestPartitionsRunKeysInParallel(t *testing.T) {
+	for name, c := range map[string]struct{ workers, keys, messages, most int }{
+		"a pull for each partition": {workers: 32, keys: 200, messages: 600, most: 80},
+		"fewer pulls":               {workers: 2, keys: 200, messages: 200, most: 160},
+		"fewer pulls, one key":      {workers: 2, keys: 1, messages: 20, most: 220},
+	} {
+		t.Run(name, func(t *testing.T) {
+			distant(t, func(t *testing.T, conn broker.Conn, e broker.Entity, p broker.Publisher) {
+				at.Publish(t, p, at.Backlog(c.messages, c.keys)...)
+				if got := at.ConsumeBacklog(t, at.Subscribe(t, conn, e), c.messages, c.workers, at.RoundTrip/2); got > c.most {
+					t.Errorf("%d messages took %d round trips", c.messages, got)
+				}
+			}, orderedIn(32))
+		})
+	}
+}
+
+func TestPartitionsPassANack(t *testing.T) {
+	distant(t, func(t *testing.T, c broker.Conn, e broker.Entity, p broker.Publisher) {
+		at.KeysPassANack(t, p, at.Subscribe(t, c, e), "a", "b")
+	}, orderedIn(4))
+}
+
+func TestPartitionsShareABacklog(t *testing.T) {
+	distant(t, func(t *testing.T, c broker.Conn, e broker.Entity, p broker.Publisher) {
+		at.SharesBacklog(t, p, at.Subscribe(t, c, e), at.Subscribe(t, c, e))
+	}, orderedIn(32))
+}
+
+// An idle consumer has a pull waiting on every partition, and its end costs no attempt.
+func TestIdlePartitions(t *testing.T) {
+	distant(t, func(t *testing.T, c broker.Conn, e broker.Entity, p broker.Publisher) {
+		r, delays := at.Subscribe(t, c, e), make(chan time.Duration)
+		stop := at.Consuming(t, r, broker.ConsumeOptions{}, func(d *broker.Delivery) { delays <- time.Since(d.Time) })
+		for _, m := range at.Backlog(10, 10) {
+			time.Sleep(3 * time.Second)
+			at.Publish(t, p, m)
+			if delay := <-delays; delay > 2*at.RoundTrip+time.Millisecond {
+				t.Errorf("%s took %v", m.ID, delay)
+			}
+		}
+		stop()
+		at.Publish(t, p, at.Message("last"))
+		time.Sleep(time.Second)
+		if d := at.ReceiveOne(t, r); d.Attempt.Number != 1 {
+			t.Errorf("%s came at attempt %d", d.ID, d.Attempt.Number)
+		}
+	}, orderedIn(8))
+}
+
+func TestPartitionsWithShortCalls(t *testing.T) {
+	distant(t, func(t *testing.T, c broker.Conn, e broker.Entity, p broker.Publisher) {
+		at.Publish(t, p, at.Message("m"))
+		r := at.Subscribe(t, c, e)
+		for range 1000 {
+			if ds := at.TryReceive(t, r, 1, at.RoundTrip/4); len(ds) > 0 {
+				if ds[0].Attempt.Number != 1 {
+					t.Errorf("it came at attempt %d", ds[0].Attempt.Number)
+				}
+				return
+			}
+		}
+		t.Error("it never came")
+	}, orderedIn(64))
+}
+
+// Every kind of group gets every kind of message of a topic with partitions.
+func TestPartitionedTopic(t *testing.T) {
+	t.Parallel()
+	c := dialShared(t, Schedules())
+	name := entity(t).Topic
+	at.Ensure(t, c, broker.Entity{Topic: name, FanOut: true, Partitions: 4})
+	groups := []broker.Entity{{Topic: name, Group: "ordered", Ordered: true, DeadLetter: name + "-dead"}, {Topic: name, Group: "plain"}}
+	for _, g := range groups {
+		at.Ensure(t, c, g)
+	}
+	other := dialShared(t) // has only the names
+	ms := at.Backlog(9, 8)
+	ms[8].NotBefore = time.Now().Add(time.Second)
+	receipts := at.Publish(t, at.OpenPublisher(t, other, name), ms...)
+	if _, err := connOf(t, c).js.Publish(at.Context(t, at.Timeout), name, []byte("foreign")); err != nil {
+		t.Fatal(err)
+	}
+	for _, g := range groups {
+		r := at.Subscribe(t, other, broker.Entity{Topic: name, Group: g.Group})
+		partitions := map[string]bool{}
+		for range 10 {
+			d := at.ReceiveOne(t, r)
+			if i, err := strconv.Atoi(d.ID); d.Topic != name || err == nil && i < 8 && d.Position != receipts[i].Position {
+				t.Errorf("%s got %q from topic %s at %+v", g.Group, d.ID, d.Topic, d.Position)
+			}
+			if partitions[d.Position.Partition] = true; d.ID == "1" && g.Ordered {
+				at.WantStates(t, at.Settle(t, r, broker.DeadLetter, *d), broker.Confirmed)
+			} else {
+				at.Ack(t, *d)
+			}
+		}
+		if len(partitions) != 5 { // with the topic's own subject
+			t.Errorf("%s got messages of %v", g.Group, partitions)
+		}
+	}
+	if d := at.ReceiveOne(t, at.Subscribe(t, c, groups[0].DeadLetters())); d.ID != "1" || d.Headers.Get(headerSubject) != "" {
+		t.Errorf("the dead letter is %+v", d.Message)
+	}
+	if err := c.Delete(t.Context(), groups[0]); err != nil {
+		t.Fatal(err)
+	}
+	s, err := connOf(t, c).stream(t.Context(), streamName(name))
+	if err != nil || s.CachedInfo().State.Consumers != 1 {
+		t.Errorf("after Delete: %+v, %v", s.CachedInfo().State, err)
+	}
+}
+
+func TestPartitionConflicts(t *testing.T) {
+	t.Parallel()
+	c, plain, e := dialShared(t), entity(t), entity(t, orderedIn(4))
+	at.Ensure(t, c, plain)
+	at.Ensure(t, c, e)
+	at.Ensure(t, c, e)
+	stream, _, _ := splitSubscription(e.Subscription)
+	for name, filters := range map[string][]string{"topic": {e.Topic}, "first": {e.Topic, partitionPrefix(e.Topic) + "0"}} {
+		cfg := jetstream.ConsumerConfig{Durable: name, FilterSubjects: filters, MaxAckPending: 1}
+		if _, err := connOf(t, c).js.CreateConsumer(t.Context(), stream, cfg); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for name, e := range map[string]broker.Entity{
+		"a topic without partitions":   {Topic: plain.Topic, Partitions: 4},
+		"another count":                {Topic: e.Topic, Partitions: 8},
+		"a consumer of the topic only": {Topic: e.Topic, Subscription: stream + "/topic"},
+		"a consumer of one partition":  {Topic: e.Topic, Subscription: stream + "/first", Ordered: true},
+	} {
+		t.Run(name, func(t *testing.T) { at.WantErr(t, c.Ensure(t.Context(), e), broker.ErrConflict) })
+	}
+}
+
+func TestStatedPartitions(t *testing.T) {
+	t.Parallel()
+	g := startGuarded(t)
+	e := broker.Entity{Topic: "orders", Group: "billing", Ordered: true, Partitions: 4}
+	at.Ensure(t, dialTo(t, g.url(), quiet()), e)
+	g.set(t, "right", &server.Permissions{Publish: &server.SubjectPermission{
+		Allow: []string{"onceline-partition.orders.*", "$JS.API.CONSUMER.MSG.NEXT.orders.*", "$JS.ACK.>"}}})
+	c := dialTo(t, g.url(), quiet())
+	at.Publish(t, at.OpenPublisher(t, c, e.Topic, broker.AssumeSettings(e)), at.Backlog(8, 8)...)
+	r := at.Subscribe(t, c, e)
+	var ids []string
+	for range 8 {
+		d := at.ReceiveOne(t, r)
+		at.Ack(t, *d)
+		ids = append(ids, d.ID)
+	}
+	if slices.Sort(ids); len(slices.Compact(ids)) != 8 {
+		t.Errorf("got %v", ids)
+	}
+}
