@@ -46,6 +46,11 @@ func StreamPort(port int) Option { return option(config.StreamPort(port)) }
 // their leases run. Parameter window. Default: 0, fetch only what Receive asks for.
 func Window(n int) Option { return option(config.Window(n)) }
 
+// OrderedWindow lets the receiver of an ordered subscription hold n messages, so that their
+// keys run in parallel. All receivers of a quorum queue must use the same n. A crash counts
+// as a delivery of all n messages. Parameter ordered-window. Default: 1.
+func OrderedWindow(n int) Option { return option(config.OrderedWindow(n)) }
+
 // MaxInFlight limits the unconfirmed messages of one publisher. Publish sends the rest as
 // confirms arrive. Parameter max-in-flight. Default: 1024.
 func MaxInFlight(n int) Option { return option(config.MaxInFlight(n)) }

@@ -33,7 +33,7 @@ import (
 	"github.com/onceline/onceline/localstack/memnet"
 )
 
-// modes returns every broker mode, under the names of the conformance targets.
+// modes returns every broker mode, under the name of its conformance target if it has one.
 func modes() []sim.Mode {
 	// The emulator forgets a share group's acks when it is killed. Kafka doesn't.
 	share := kafka.ShareBoundary()
@@ -51,9 +51,11 @@ func modes() []sim.Mode {
 		mode("servicebus-queue", servicebus.BoundaryQueue(), startServiceBus(""), named(""), cutLostDeliveries, withWindow(window)),
 		mode("servicebus-sessions", servicebus.BoundarySessions(), startServiceBus("?sessions=true"), named(""), ordered, cutLostDeliveries, withWindow(window)),
 		mode("rabbitmq-quorum", rabbitmq.BoundaryQuorum(), startRabbitMQ("?queue=quorum"), grouped, optionalOrder, cutLost),
+		mode("rabbitmq-ordered-window", rabbitmq.BoundaryQuorum(), startRabbitMQ("?ordered-window=8"), grouped, ordered, cutLost),
 		mode("rabbitmq-classic", rabbitmq.BoundaryClassic(), startRabbitMQ("?queue=classic"), grouped, optionalOrder, cutLost, noLease, noLimit),
 		mode("rabbitmq-stream", rabbitmq.BoundaryStream(), startRabbitMQ("?queue=stream&stream-port=PORT"), grouped, optionalOrder, cutLost, noLease),
 		mode("nats", nats.Boundary(), startNATS, grouped, optionalOrder, withWindow(window)),
+		mode("nats-partitions", nats.Boundary(), startNATS, grouped, ordered, partitioned, withWindow(window)),
 		mode("kafka-group", kafka.GroupBoundary(), startKafka(kafka.Options{Session: sim.Lease, Partitions: 3}), grouped, optionalOrder, cutLost, noLease, lateCommits),
 		mode("kafka-group-848", kafka.GroupBoundary(), startKafka(kafka.Options{NextGen: true, Partitions: 3}), grouped, optionalOrder, cutLost, noLease, lateCommits),
 		mode("kafka-share", share, startKafka(kafka.Options{Mode: kafka.Share, Partitions: 3}), grouped, cutLost, lowLimit),
@@ -86,6 +88,7 @@ func grouped(name string) broker.Entity {
 }
 
 func ordered(m *sim.Mode)       { m.Entity.Ordered = true }
+func partitioned(m *sim.Mode)   { m.Entity.Partitions = 3 }
 func optionalOrder(m *sim.Mode) { m.OptionalOrder = true }
 func noLease(m *sim.Mode)       { m.Entity.Lease = 0 }
 func lowLimit(m *sim.Mode)      { m.Entity.MaxDeliveries = 5 }

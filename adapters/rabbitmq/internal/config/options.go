@@ -45,6 +45,11 @@ func StreamPort(port int) Option {
 	return option(func(s *Settings) { s.StreamPort = port }, port >= 1 && port <= 65535, "stream port %d", port)
 }
 
+// OrderedWindow sets OrderedWindow.
+func OrderedWindow(n int) Option {
+	return option(func(s *Settings) { s.OrderedWindow = n }, n >= 1 && n <= 65535, "ordered window %d, want 1 to 65535", n)
+}
+
 // Window sets Window.
 func Window(n int) Option {
 	return option(func(s *Settings) { s.Window = n }, n >= 0 && n <= 65535, "window %d, want 0 to 65535", n)

@@ -78,6 +78,7 @@ type Settings struct {
 	MaxInFlight     int
 	MaxBody         int
 	Window          int           // 0: no standing consumer
+	OrderedWindow   int           // 0: as 1
 	ConsumerTimeout time.Duration // 0: none
 
 	credentials func(context.Context) (user, password string, err error) // nil: Static

@@ -243,6 +243,8 @@ func (p *parser) option(name, value string) error {
 		o, err = StreamPort(number), numberErr
 	case "window":
 		o, err = Window(number), numberErr
+	case "ordered-window":
+		o, err = OrderedWindow(number), numberErr
 	case "max-in-flight":
 		o, err = MaxInFlight(number), numberErr
 	case "max-body":

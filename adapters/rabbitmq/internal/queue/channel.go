@@ -10,6 +10,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/onceline/onceline/adapters/internal/offsets"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
 )
@@ -37,12 +38,17 @@ type channel struct {
 	granted time.Time             // when a settle or a new consumer last let the queue deliver
 	held    []*slab               // those that may have unsettled deliveries
 	timers  map[*held]*time.Timer // delayed nacks that the receiver holds
+	order   *keyOrder             // nil without an ordered window; set before the first delivery
 }
 
 // held is one delivery in flight.
 type held struct {
 	d  amqp.Delivery
 	ch *channel
+
+	// With an ordered window.
+	entry *offsets.Entry[prefetched]
+	nacks int // earlier deliveries of the entry
 }
 
 // slab is the deliveries of one Receive.

@@ -122,7 +122,7 @@ func (r *receiver) handKept(k *kept, most int, out *driver.Batch) int {
 func (r *receiver) turn(ctx context.Context, c *channel, most int) (h fetched) {
 	r.count++
 	tag := "onceline-" + strconv.Itoa(r.count)
-	in, trip, err := c.consume(r.queue, tag, min(most, 65535))
+	in, trip, err := c.consume(r.queue, tag, min(most, 65535), nil)
 	if err != nil {
 		h.err = r.broken(c, err)
 		return h
@@ -135,7 +135,7 @@ func (r *receiver) turn(ctx context.Context, c *channel, most int) (h fetched) {
 		case d, open := <-in:
 			if over = !open; !over {
 				h.since = r.c.Now().Add(-trip)
-				h.items = append(make([]held, 0, min(most, max(r.size, 8))), held{d, c})
+				h.items = append(make([]held, 0, min(most, max(r.size, 8))), held{d: d, ch: c})
 			}
 		case <-c.s.client.nextContact():
 			r.ReportContact()
@@ -157,20 +157,20 @@ func (r *receiver) turn(ctx context.Context, c *channel, most int) (h fetched) {
 		if h.since.IsZero() {
 			h.since = r.c.Now().Add(-trip)
 		}
-		h.items = append(h.items, held{d, c})
+		h.items = append(h.items, held{d: d, ch: c})
 	}
 	r.size = len(h.items)
 	return h
 }
 
 // consume starts a consumer, and returns how long the broker took to answer.
-func (c *channel) consume(queue, tag string, prefetch int) (<-chan amqp.Delivery, time.Duration, error) {
+func (c *channel) consume(queue, tag string, prefetch int, args amqp.Table) (<-chan amqp.Delivery, time.Duration, error) {
 	if err := c.setQos(prefetch); err != nil {
 		return nil, 0, err
 	}
 	defer c.s.watchdog()()
 	begin := time.Now()
-	in, err := c.ch.Consume(queue, tag, false, false, false, false, nil)
+	in, err := c.ch.Consume(queue, tag, false, false, false, false, args)
 	return in, time.Since(begin), err
 }
 
@@ -222,6 +222,12 @@ func (r *receiver) hand(c *channel, h fetched, out *driver.Batch) error {
 	if len(h.items) == 0 {
 		return h.err
 	}
+	if c.order != nil { // it watches the leases, so sweep must not
+		for i := range h.items {
+			r.add(&h.items[i], h.items[i].entry.Record.lease, out)
+		}
+		return nil
+	}
 	s := &slab{items: h.items}
 	if r.lease > 0 {
 		s.lease = h.since.Add(r.lease)
@@ -249,7 +255,7 @@ func (r *receiver) add(x *held, lease time.Time, out *driver.Batch) {
 	default:
 		d.Topic = exchange
 	}
-	d.Attempt = attemptOf(&x.d)
+	d.Attempt = x.attempt()
 	if r.c.Kind == config.Quorum && d.Attempt.Trust == broker.None && !x.d.Redelivered {
 		d.Attempt.Trust = broker.Exact // the first delivery has no count
 	}

@@ -288,7 +288,7 @@ func (f *flow) resize(grow bool) error {
 	r.count++
 	tag := "onceline-" + strconv.Itoa(r.count)
 	c.stands.Store(true)
-	in, trip, err := c.consume(r.queue, tag, n)
+	in, trip, err := c.consume(r.queue, tag, n, nil)
 	if err != nil {
 		return err
 	}
@@ -420,7 +420,7 @@ func (f *flow) forward(in <-chan amqp.Delivery, trip time.Duration) {
 			}
 			f.arrived.since = f.r.c.Now().Add(-trip)
 		}
-		f.arrived.items = append(f.arrived.items, held{d, f.c})
+		f.arrived.items = append(f.arrived.items, held{d: d, ch: f.c})
 		if f.received++; f.prefetch > 0 && f.received%f.prefetch == 0 {
 			f.limited, lap = time.Since(lap) <= 3*trip, time.Now()
 		}

@@ -17,16 +17,16 @@ import (
 var work = broker.Entity{Topic: "/work", Subscription: "work"}
 
 // distant runs a test in virtual time, with a broker one at.RoundTrip away.
-func distant(t *testing.T, test func(*testing.T, *host, broker.Conn, broker.Publisher)) {
+func distant(t *testing.T, test func(*testing.T, *host, broker.Conn, broker.Publisher), opts ...config.Option) {
 	virtually(t, func(t *testing.T, h *host) {
 		t.Cleanup(func() { time.Sleep(at.RoundTrip) }) // for the last delayed writes
-		c := h.dial(t, config.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
+		c := h.dial(t, append(opts, config.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
 			c, err := h.connect(ctx, network, address)
 			if err != nil {
 				return nil, err
 			}
 			return at.Delayed(c), nil
-		}))
+		}))...)
 		at.Ensure(t, c, work)
 		test(t, h, c, at.OpenPublisher(t, c, work.Topic))
 	})

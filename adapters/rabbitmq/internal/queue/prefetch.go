@@ -18,19 +18,20 @@ type standing struct {
 	since []time.Time // when each arrived
 	over  bool
 	more  chan struct{} // holds a token when there is something new
-	ended chan struct{}
 }
 
 // fill buffers the SDK's deliveries until the consumer ends.
 func (st *standing) fill(c *channel, in <-chan amqp.Delivery, now func() time.Time) {
-	defer close(st.ended)
 	for d := range in {
 		at := now()
 		st.mu.Lock()
-		st.items, st.since = append(st.items, held{d, c}), append(st.since, at)
+		st.items, st.since = append(st.items, held{d: d, ch: c}), append(st.since, at)
 		st.mu.Unlock()
 		wake(st.more)
 	}
+}
+
+func (st *standing) end() {
 	st.mu.Lock()
 	st.over = true
 	st.mu.Unlock()
@@ -44,7 +45,14 @@ func (r *receiver) takeStanding(ctx context.Context, c *channel, prefetch, most 
 		return err
 	}
 	for {
+		var redelivery <-chan time.Time
 		h, over := st.take(most)
+		if c.order != nil && !over {
+			var due time.Duration
+			if h, due = c.inOrder(most); due > 0 {
+				redelivery = time.After(due)
+			}
+		}
 		if len(h.items) > 0 {
 			return r.hand(c, h, out)
 		}
@@ -57,6 +65,7 @@ func (r *receiver) takeStanding(ctx context.Context, c *channel, prefetch, most 
 		}
 		select {
 		case <-st.more:
+		case <-redelivery:
 		case <-c.s.client.nextContact():
 			r.ReportContact()
 		case <-ctx.Done():
@@ -88,10 +97,16 @@ func (r *receiver) consume(ctx context.Context, c *channel, prefetch int) (*stan
 	if r.stand != nil {
 		return r.stand, nil
 	}
-	st := &standing{more: make(chan struct{}, 1), ended: make(chan struct{})}
+	st := &standing{more: make(chan struct{}, 1)}
+	var args amqp.Table
+	fill := func(in <-chan amqp.Delivery) { st.fill(c, in, r.c.Now) }
+	if r.entity.Ordered && prefetch > 1 {
+		c.order, args = newKeyOrder(r.c.Now, st.more), r.orderArguments(c.s)
+		fill = func(in <-chan amqp.Delivery) { r.fillInOrder(c, in) }
+	}
 	in, err := await(ctx, c.s.client, func() (<-chan amqp.Delivery, error) {
 		c.stands.Store(true)
-		in, _, err := c.consume(r.queue, "onceline", prefetch)
+		in, _, err := c.consume(r.queue, "onceline", prefetch, args)
 		return in, err
 	}, func(in <-chan amqp.Delivery) {
 		_ = c.close() // requeues what arrives
@@ -104,7 +119,7 @@ func (r *receiver) consume(ctx context.Context, c *channel, prefetch int) (*stan
 		}
 		return nil, r.broken(c, err)
 	}
-	if !c.s.client.tasks.Go(func() { st.fill(c, in, r.c.Now) }) {
+	if !c.s.client.tasks.Go(func() { defer st.end(); fill(in) }) {
 		_ = c.close()
 		return nil, errClientClosed
 	}

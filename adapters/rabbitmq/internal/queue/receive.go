@@ -101,13 +101,12 @@ func (r *receiver) ReceiverLimits() broker.ReceiverLimits {
 }
 
 // prefetch returns the prefetch count of the standing consumer; 0 if there is none. Ordering
-// needs a standing consumer with one message: a cancel activates another consumer while this
-// one still holds messages (RMQ-F-21), and a requeued message follows the prefetched ones
-// (RMQ-F-19).
+// needs a standing consumer: a cancel activates another one while this one still holds
+// messages (RMQ-F-21). More than one message needs a keyOrder.
 func (r *receiver) prefetch() int {
 	switch {
 	case r.entity.Ordered:
-		return 1
+		return max(r.c.OrderedWindow, 1)
 	case r.autoDelete:
 		return autoDeleteWindow
 	}

@@ -104,14 +104,17 @@ func (s *settling) plan(r *receiver, ops []driver.Op) {
 			what.Outcome = broker.Outcome{Err: broker.Errorf(broker.ErrUnsupported, nil,
 				"Extend %q on %s: a consumer timeout can't be moved", what.Delivery.ID, r.queue)}
 		case what.Action == broker.DeadLetter:
-			s.copies = append(s.copies, transfer{op: i, reason: what.Reason, attempts: attemptOf(&x.d).Number})
-		case what.Action == broker.Nack && r.entity.MaxDeliveries > 0 && attemptOf(&x.d).Number >= r.entity.MaxDeliveries:
+			s.copies = append(s.copies, transfer{op: i, reason: what.Reason, attempts: x.attempt().Number})
+		case what.Action == broker.Nack && r.entity.MaxDeliveries > 0 && x.attempt().Number >= r.entity.MaxDeliveries:
 			reason := fmt.Sprintf("nacked at the last of %d deliveries", r.entity.MaxDeliveries)
-			s.copies = append(s.copies, transfer{op: i, reason: reason, attempts: attemptOf(&x.d).Number})
+			s.copies = append(s.copies, transfer{op: i, reason: reason, attempts: x.attempt().Number})
+		case what.Action == broker.Nack && x.entry != nil:
+			x.redeliver(what.Delay)
+			what.Outcome.State = broker.Sent
 		case what.Action == broker.Nack && what.Delay > 0 && (r.entity.Ordered || r.holdsDelays.Load()):
 			s.later(i, x)
 		case what.Action == broker.Nack && what.Delay > 0:
-			s.delays = append(s.delays, transfer{op: i, delay: what.Delay, attempts: attemptOf(&x.d).Number})
+			s.delays = append(s.delays, transfer{op: i, delay: what.Delay, attempts: x.attempt().Number})
 		case what.Action == broker.Nack:
 			s.steps = append(s.steps, step{i, requeue})
 		default:
@@ -263,6 +266,7 @@ func (s *settling) write(ctx context.Context) {
 		switch {
 		case err == nil:
 			what.Outcome.State = broker.Sent
+			s.held(i).settled()
 		case lost(err):
 			what.Outcome = s.r.gone(what)
 		default:

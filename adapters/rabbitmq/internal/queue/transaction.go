@@ -147,7 +147,7 @@ func (x *transaction) Settle(ctx context.Context, d driver.Receiver, ops []drive
 // unroutable copy would be lost. The copy stays after an abort.
 func (x *transaction) deadLetter(ctx context.Context, r *receiver, h *held, s *broker.Settlement) error {
 	one := settling{r: r, inTransaction: true, ops: []driver.Op{{Settlement: s, Token: &driver.Token{Ref: h}}},
-		copies: []transfer{{reason: s.Reason, attempts: attemptOf(&h.d).Number}}}
+		copies: []transfer{{reason: s.Reason, attempts: h.attempt().Number}}}
 	one.deadLetter(ctx)
 	return s.Outcome.Err
 }

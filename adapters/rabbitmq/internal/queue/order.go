@@ -1,0 +1,130 @@
+package queue
+
+import (
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/onceline/onceline/adapters/internal/offsets"
+	"github.com/onceline/onceline/broker"
+)
+
+// keyOrder delivers the prefetched messages of an ordered subscription, one per key at a time.
+//
+// A quorum queue redelivers in the order in which messages were returned (RMQ-F-451). So no
+// message is requeued by itself: a nacked one is redelivered from here, and the end of a
+// lease closes the channel. That returns all messages in their order, and the next consumer
+// gets them all at once, because it has the same prefetch count.
+//
+// It belongs to a channel and is guarded by its mutex.
+type keyOrder struct {
+	tracker offsets.Tracker[prefetched]
+	queue   offsets.Partition[prefetched]
+	more    chan struct{} // holds a token when a message may be ready
+}
+
+type prefetched struct {
+	d     amqp.Delivery
+	lease time.Time // zero: none
+}
+
+func newKeyOrder(now func() time.Time, more chan struct{}) *keyOrder {
+	key := func(p *prefetched) string {
+		var m broker.Message
+		decode(&m, &p.d)
+		return m.Key
+	}
+	return &keyOrder{tracker: offsets.Tracker[prefetched]{Key: key, Now: now, Ordered: true}, more: more}
+}
+
+// orderArguments returns the arguments of a consumer with a keyOrder. From 4.3 on, the node's
+// timeout returns only the late messages and activates the next consumer (RMQ-F-13), which
+// would overtake the others. So that timeout must come after the node has noticed a dead client.
+func (r *receiver) orderArguments(s *session) amqp.Table {
+	if r.lease == 0 || !s.atLeast("4.3") {
+		return nil
+	}
+	return amqp.Table{argTimeout: (r.lease + max(10*time.Minute, 4*r.c.Heartbeat)).Milliseconds()}
+}
+
+// fillInOrder passes a consumer's deliveries to the channel's keyOrder until the consumer
+// ends. It closes the channel when the oldest lease ends.
+func (r *receiver) fillInOrder(c *channel, in <-chan amqp.Delivery) {
+	var expiry <-chan time.Time
+	for {
+		select {
+		case d, open := <-in:
+			if !open {
+				return
+			}
+			p := prefetched{d: d}
+			if r.lease > 0 {
+				p.lease = r.c.Now().Add(r.lease)
+			}
+			c.mu.Lock()
+			c.order.tracker.Add(&c.order.queue, p, int64(d.DeliveryTag), 0)
+			c.mu.Unlock()
+			if wake(c.order.more); expiry != nil {
+				continue
+			}
+		case <-expiry:
+		}
+		expiry = nil
+		if lease := c.oldestLease(); lease.After(r.c.Now()) {
+			expiry = time.After(lease.Sub(r.c.Now()))
+		} else if !lease.IsZero() && !c.epoch.Ended() {
+			c.epoch.End()
+			r.ReportWarning(broker.Errorf(broker.ErrLeaseLost, nil,
+				"receive from %s: a message was unsettled for %s, so the whole window is requeued; if the handlers are slow, lower ordered-window", r.queue, r.lease))
+			_ = c.beginClose() // an error means that it has ended
+		}
+	}
+}
+
+// oldestLease returns the lease of the oldest unsettled message; zero if there is none.
+func (c *channel) oldestLease() time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for e := range c.order.queue.Unsettled() {
+		return e.Record.lease
+	}
+	return time.Time{}
+}
+
+// inOrder returns up to most messages that may be delivered, and the time until the next
+// delayed redelivery; 0 if there is none.
+func (c *channel) inOrder(most int) (h fetched, due time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	due = c.order.tracker.Promote()
+	for len(h.items) < most && !c.epoch.Ended() {
+		e := c.order.tracker.Next()
+		if e == nil {
+			break
+		}
+		h.items = append(h.items, held{d: e.Record.d, ch: c, entry: e, nacks: e.Attempts - 1})
+	}
+	return h, due
+}
+
+// settled lets the next message of x's key follow. The channel's mutex is held.
+func (x *held) settled() {
+	if x.entry != nil && x.ch.order.tracker.Settle(x.entry) {
+		wake(x.ch.order.more)
+	}
+}
+
+// redeliver delivers x again after the delay, before later messages of its key.
+func (x *held) redeliver(delay time.Duration) {
+	x.ch.mu.Lock()
+	defer x.ch.mu.Unlock()
+	x.ch.order.tracker.Nack(x.entry, delay)
+	wake(x.ch.order.more)
+}
+
+// attempt returns the number of this delivery, with the redeliveries of a keyOrder.
+func (x *held) attempt() broker.Attempt {
+	a := attemptOf(&x.d)
+	a.Number += x.nacks
+	return a
+}
