@@ -27,6 +27,7 @@ type row struct {
 	workers int
 	work    time.Duration // how long a handler sleeps
 	keys    int           // if set, the entity is Ordered and only Onceline runs
+	optIn   bool          // the row uses system.parallelKeys
 }
 
 type metric int
@@ -38,13 +39,16 @@ const (
 	latency                   // milliseconds
 )
 
+const near, far, work = 2 * time.Millisecond, 20 * time.Millisecond, 10 * time.Millisecond
+
 var allRows = []row{
-	{"receive", "Receive", receiveRate, 2 * time.Millisecond, 8, 0, 0},
-	{"receive-far", "Receive", receiveRate, 20 * time.Millisecond, 8, 0, 0},
-	{"publish", "`Publish` from 256 goroutines", publishRate, 2 * time.Millisecond, 8, 0, 0},
-	{"busy", "256 workers kept busy", busyShare, 20 * time.Millisecond, 256, 10 * time.Millisecond, 0},
-	{"latency", "Median latency", latency, 20 * time.Millisecond, 8, 0, 0},
-	{"ordered", "64 workers kept busy, `Ordered`, 200 keys", busyShare, 2 * time.Millisecond, 64, 10 * time.Millisecond, 200},
+	{name: "receive", title: "Receive", metric: receiveRate, rtt: near, workers: 8},
+	{name: "receive-far", title: "Receive", metric: receiveRate, rtt: far, workers: 8},
+	{name: "publish", title: "`Publish` from 256 goroutines", metric: publishRate, rtt: near, workers: 8},
+	{name: "busy", title: "256 workers kept busy", metric: busyShare, rtt: far, workers: 256, work: work},
+	{name: "latency", title: "Median latency", metric: latency, rtt: far, workers: 8},
+	{name: "ordered", title: "64 workers kept busy, `Ordered`, 200 keys", metric: busyShare, rtt: near, workers: 64, work: work, keys: 200},
+	{name: "parallel-keys", title: "The same, with `Partitions: 128` or `ordered-window=256`", metric: busyShare, rtt: near, workers: 64, work: work, keys: 200, optIn: true},
 }
 
 var allSystems = []system{natsSystem, kafkaSystem, rabbitSystem, pubsubSystem, sqsSystem, serviceBusSystem}
@@ -99,7 +103,7 @@ func isolateEnvironment() {
 
 func parseFlags() (s settings, err error) {
 	brokers := flag.String("brokers", "nats,kafka,rabbitmq,pubsub,sqs,servicebus", "brokers to measure")
-	rows := flag.String("rows", "receive,receive-far,publish,busy,latency,ordered", "rows to measure")
+	rows := flag.String("rows", "receive,receive-far,publish,busy,latency,ordered,parallel-keys", "rows to measure")
 	rtt := time.Duration(-1)
 	flag.Func("rtt", "round trip of every row, such as 5ms (default: 2ms or 20ms, by row)", func(v string) (err error) {
 		if rtt, err = time.ParseDuration(v); err == nil && rtt < 0 {
@@ -164,6 +168,10 @@ func runSystem(ctx context.Context, sys system, s settings) column {
 	defer srv.stop()
 	col.version = srv.Version
 	for _, r := range s.rows {
+		if r.optIn && sys.parallelKeys == nil {
+			col.cells = append(col.cells, nil)
+			continue
+		}
 		contenders := []contender{onceline}
 		if r.keys == 0 {
 			contenders = append(contenders, sys.peers...)

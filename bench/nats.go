@@ -14,7 +14,8 @@ import (
 
 var natsSystem = system{
 	name: localstack.NATSName, title: "NATS", url: "nats://%s", messages: 40_000,
-	start: func(ctx context.Context) (localstack.Emulator, error) { return natsserver.Start(ctx) },
+	parallelKeys: func(t *trial) { t.entity.Partitions = 128 },
+	start:        func(ctx context.Context) (localstack.Emulator, error) { return natsserver.Start(ctx) },
 	peers: []contender{
 		{name: "SDK", open: natsOpen, consume: natsConsume},
 		{name: "Watermill", open: natsWatermillOpen, consume: natsWatermillConsume},

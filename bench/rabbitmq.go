@@ -17,7 +17,8 @@ import (
 // Every contender publishes persistent messages to a fanout exchange with one quorum queue.
 var rabbitSystem = system{
 	name: localstack.RabbitMQName, title: "RabbitMQ", url: "amqp://guest:guest@%s/", messages: 12_000,
-	start: func(ctx context.Context) (localstack.Emulator, error) { return servers.StartRabbitMQServer(ctx) },
+	parallelKeys: func(t *trial) { t.url += "?ordered-window=256" },
+	start:        func(ctx context.Context) (localstack.Emulator, error) { return servers.StartRabbitMQServer(ctx) },
 	peers: []contender{
 		{name: "SDK", open: rabbitOpen, consume: rabbitConsume},
 		{name: "gocloud", open: rabbitGocloudOpen, consume: rabbitGocloudConsume},

@@ -24,6 +24,8 @@ type system struct {
 	messages    int    // of 256 bytes: about a second's work for the fastest client
 	partitions  int
 	peers       []contender
+	// parallelKeys changes a trial so that an ordered group runs keys in parallel; nil if it does anyway.
+	parallelKeys func(*trial)
 }
 
 // serveVariable names the broker that a child process runs. Brokers run outside the

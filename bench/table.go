@@ -50,6 +50,9 @@ func (m metric) ratio(a, b result) float64 {
 
 // formatCell also returns Onceline's ratio to the best peer, or 0 if there is none.
 func formatCell(m metric, results []result) (text string, ratio float64) {
+	if len(results) == 0 {
+		return "", 0
+	}
 	var best *result
 	var lines []string
 	for i, r := range results {

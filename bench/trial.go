@@ -74,6 +74,9 @@ func newTrial(sys system, srv *server, r row, s settings) *trial {
 	t := &trial{row: r, server: srv, address: srv.Address, url: fmt.Sprintf(sys.url, srv.Address), limit: s.limit}
 	t.topic = fmt.Sprintf("bench%08x", rand.Uint32())
 	t.entity = broker.Entity{Topic: t.topic, Group: group, Partitions: sys.partitions, Ordered: r.keys > 0}
+	if r.optIn {
+		sys.parallelKeys(t)
+	}
 	t.count = sys.messages * 1024 / max(s.size, 1024)
 	if r.work > 0 { // more than the workers can finish would only lengthen the run
 		t.count = min(t.count, r.workers*int(s.limit/r.work)*5/4)

@@ -37,8 +37,8 @@ type ConsumeOptions struct {
 	//
 	// Zero adapts to the handlers: Consume fetches two deliveries per worker, and as
 	// many more as the handlers finish in four round trips or 200 ms, up to 2,048
-	// and 64 MiB. With AtMostOnce zero means one per worker, because a crash loses
-	// what is in flight.
+	// and 64 MiB. Those that wait for the answer to their ack are extra. With
+	// AtMostOnce zero means one per worker, because a crash loses what is in flight.
 	MaxInFlight int
 	// Unordered spreads deliveries over the workers whatever their Key.
 	//

@@ -73,6 +73,7 @@ type task struct {
 	fixed     bool      // its lease can't be extended
 	lost      bool      // its lease is lost
 
+	acking bool // counted in window.acking
 	action Action
 	delay  time.Duration
 	reason string
@@ -179,6 +180,9 @@ func (c *consumer) release(t *task) {
 	c.hand.remove(t)
 	c.inFlight--
 	c.window.bytes -= t.size
+	if t.acking {
+		c.window.acking--
+	}
 	c.freed()
 	c.checkIdle()
 }

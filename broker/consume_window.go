@@ -16,7 +16,7 @@ const (
 	// growth is how many deliveries are fetched ahead, at most, for each that has finished.
 	growth = 8
 
-	// maxSettling bounds the deliveries that wait for their settle or behind their key.
+	// maxSettling bounds the handled deliveries that wait for their ack without taking credit.
 	maxSettling = 32_768
 
 	// maxBytes bounds the bodies in flight, beyond one per worker.
@@ -31,6 +31,7 @@ const (
 type window struct {
 	finished, earlier int       // handlers, in this horizon and the one before
 	parallel          int       // the most handlers that ran at once in this horizon
+	acking            int       // handled deliveries whose ack has no answer yet
 	since             time.Time // the start of this horizon
 	rtt               time.Duration
 	margin            time.Duration // of the latest lease; zero if there is none
@@ -89,8 +90,7 @@ func (c *consumer) span() (active, inFlight int) {
 	}
 	active = 2*c.o.Workers + min(ahead, maxAhead)
 	active = max(active, min(c.o.Batch, c.o.MaxInFlight))
-	inFlight = max(2*active, c.o.MaxInFlight, active+min(c.window.recent(), maxSettling))
-	return active, inFlight
+	return active, max(2*active, c.o.MaxInFlight) + min(c.window.acking, c.window.recent(), maxSettling)
 }
 
 // capacity returns how many deliveries the next Receive may ask for; mu is held.

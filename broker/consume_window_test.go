@@ -48,7 +48,7 @@ func TestConsumeWindow(t *testing.T) {
 		"grows with the round trip":    {rtt: 400 * ms, handler: 10 * ms, messages: 5000, roundTrips: 60, peak: 4200},
 		"keeps many workers busy":      {options: broker.ConsumeOptions{Workers: 256}, rtt: 20 * ms, handler: 10 * ms, messages: 10_000, roundTrips: 48, peak: 5120},
 		"is small for slow handlers":   {rtt: 20 * ms, handler: time.Second, messages: 160, roundTrips: 1100, peak: 40},
-		"is small for one slow key":    {rtt: 20 * ms, handler: 100 * ms, messages: 200, keys: []string{"k"}, roundTrips: 1100, peak: 64},
+		"is small for one slow key":    {rtt: 20 * ms, handler: 100 * ms, messages: 200, keys: []string{"k"}, roundTrips: 1100, peak: 66},
 		"is bounded in bytes":          {rtt: 20 * ms, messages: 300, body: 1 << 20, roundTrips: 40, peak: 64},
 		"is MaxInFlight if that's set": {options: broker.ConsumeOptions{MaxInFlight: 50}, rtt: 20 * ms, messages: 1000, roundTrips: 90, peak: 50},
 	} {
@@ -102,5 +102,30 @@ func TestConsumeSharesABacklog(t *testing.T) {
 		if a, b := handled[0].Load(), handled[1].Load(); min(a, b) < 32 || a+b != 80 {
 			t.Errorf("the consumers handled %d and %d", a, b)
 		}
+	})
+}
+
+// Acks that wait for the broker take no credit, but deliveries behind a stuck key do.
+func TestStuckKeyFillsOnlyTheWindow(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		r := newRig(t, broker.Entity{})
+		r.publish(30_000, "", "", "", "stuck")
+		distant(r.rcv, time.Millisecond)
+		var others atomic.Int64
+		release := make(chan struct{})
+		stop := r.consume(func(_ context.Context, d *broker.Delivery) error {
+			if d.Key == "" {
+				others.Add(1)
+			} else {
+				<-release
+			}
+			return nil
+		}, broker.ConsumeOptions{})
+		time.Sleep(time.Second)
+		if waiting, most := others.Load()/3, int64(2*(2048+16)); waiting < 1000 || waiting > most {
+			t.Errorf("about %d deliveries wait behind the key, want up to %d", waiting, most)
+		}
+		close(release)
+		must(t, stop())
 	})
 }

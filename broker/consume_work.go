@@ -145,7 +145,8 @@ func (c *consumer) handled(w *worker, t *task, err error) (report error) {
 		return Errorf(ErrLeaseLost, err, "consume %q: lost while it was handled; the result isn't settled", t.d.ID)
 	case err == nil:
 		c.attempts.forget(t.d)
-		t.action = Ack
+		t.action, t.acking = Ack, true
+		c.window.acking++
 		c.unline(t)
 		c.finish(t)
 	case c.handling.Err() != nil:

@@ -253,7 +253,7 @@ func TestDeadLetterAtSizeLimit(t *testing.T) {
 			at.Ensure(t, c, e)
 			size := int(client(t, c).MaxPayload()) - len("NATS/1.0\r\nNats-Msg-Id: big\r\n\r\n") - spare
 			r := at.Subscribe(t, c, e)
-			mover := &receiver{c: connOf(t, c), stream: streamName(e.Topic), consumer: e.Group}
+			mover := connOf(t, c).newReceiver(nil, streamName(e.Topic), e.Group, e)
 			mover.settings.Store(&settings{topic: e.Topic})
 			for i, fill := range []string{"a", "b"} {
 				m := &natsgo.Msg{Subject: e.Topic, Header: natsgo.Header{headerMsgID: {"big"}}, Data: bytes.Repeat([]byte(fill), size)}

@@ -211,14 +211,14 @@ func (r *receiver) copyOf(l *letter, to string) *natsgo.Msg {
 	// The dedup ID is the same on each try, and differs between subscriptions. The time
 	// tells a stream from one that was created in its place.
 	a, _ := parseAckSubject(l.msg.Reply)
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d %s %s", r.name(), a.stream, a.stored, dedupID))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d %s %s", r.source, a.stream, a.stored, dedupID))
 	if l.form == unmarked {
 		m.Header.Set(headerMsgID, base64.RawURLEncoding.EncodeToString(sum[:12]))
 		return m
 	}
 	m.Header.Set(headerMsgID, "onceline-dead-letter-"+hex.EncodeToString(sum[:]))
 	m.Header.Set(driver.HeaderReason, short(l.reason))
-	m.Header.Set(driver.HeaderSource, driver.Escape(r.name()))
+	m.Header.Set(driver.HeaderSource, driver.Escape(r.source))
 	m.Header.Set(driver.HeaderAttempts, strconv.FormatUint(l.attempts, 10))
 	if l.msg.Subject != r.settings.Load().topic && partitionOf(l.msg.Subject) == "" && m.Header.Get(headerSubject) == "" {
 		m.Header.Set(headerSubject, l.msg.Subject)

@@ -26,7 +26,9 @@ func partitionPrefix(topic string) string { return partitionRoot + streamName(to
 
 func addPartitions(cfg *jetstream.StreamConfig, e broker.Entity) {
 	if e.Partitions > 1 {
-		cfg.Subjects = append(cfg.Subjects, partitionPrefix(e.Topic)+"*")
+		for i := range e.Partitions { // no wildcard, which would accept a partition that no consumer reads
+			cfg.Subjects = append(cfg.Subjects, partitionPrefix(e.Topic)+strconv.Itoa(i))
+		}
 		cfg.Metadata[metaPartitions] = strconv.Itoa(e.Partitions)
 	}
 }

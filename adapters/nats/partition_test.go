@@ -79,20 +79,53 @@ func TestIdlePartitions(t *testing.T) {
 	}, orderedIn(8))
 }
 
+// Calls that end before their pulls neither cost an attempt nor stay on one partition.
 func TestPartitionsWithShortCalls(t *testing.T) {
-	distant(t, func(t *testing.T, c broker.Conn, e broker.Entity, p broker.Publisher) {
-		at.Publish(t, p, at.Message("m"))
-		r := at.Subscribe(t, c, e)
-		for range 1000 {
-			if ds := at.TryReceive(t, r, 1, at.RoundTrip/4); len(ds) > 0 {
-				if ds[0].Attempt.Number != 1 {
-					t.Errorf("it came at attempt %d", ds[0].Attempt.Number)
+	for _, gap := range []time.Duration{0, 5 * at.RoundTrip} {
+		distant(t, func(t *testing.T, c broker.Conn, e broker.Entity, p broker.Publisher) {
+			at.Publish(t, p, at.Message("m"))
+			r := at.Subscribe(t, c, e)
+			for range 200 {
+				if ds := at.TryReceive(t, r, 1, at.RoundTrip/4); len(ds) > 0 {
+					if ds[0].Attempt.Number != 1 {
+						t.Errorf("it came at attempt %d", ds[0].Attempt.Number)
+					}
+					return
 				}
-				return
+				time.Sleep(gap)
+			}
+			t.Errorf("with %v between calls it never came", gap)
+		}, orderedIn(16))
+	}
+}
+
+func TestReceivePollsPartitionsTogether(t *testing.T) {
+	distant(t, func(t *testing.T, c broker.Conn, e broker.Entity, p broker.Publisher) {
+		at.Publish(t, p, at.Backlog(200, 200)...)
+		r := at.Subscribe(t, c, e)
+		for _, most := range []int{5, 11} {
+			if ds := at.TryReceive(t, r, most, 2*at.RoundTrip); len(ds) != most {
+				t.Errorf("a Receive of %d returned %d", most, len(ds))
 			}
 		}
-		t.Error("it never came")
-	}, orderedIn(64))
+		if ds := at.TryReceive(t, r, 100, time.Second); len(ds) > 0 {
+			t.Errorf("got %s while every partition has a message in flight", at.IDs(ds))
+		}
+	}, orderedIn(16))
+}
+
+func TestPartitionThatIsGone(t *testing.T) {
+	t.Parallel()
+	c, e := dialShared(t), entity(t, orderedIn(64))
+	at.Ensure(t, c, e)
+	p := at.OpenPublisher(t, c, e.Topic)
+	if err := c.Delete(t.Context(), e); err != nil {
+		t.Fatal(err)
+	}
+	e.Partitions = 2
+	at.Ensure(t, dialShared(t), e)
+	_, err := p.Publish(t.Context(), at.Message("a")) // partition 3
+	at.WantErr(t, err, broker.ErrUnroutable)
 }
 
 // Every kind of group gets every kind of message of a topic with partitions.
@@ -117,7 +150,7 @@ func TestPartitionedTopic(t *testing.T) {
 		partitions := map[string]bool{}
 		for range 10 {
 			d := at.ReceiveOne(t, r)
-			if i, err := strconv.Atoi(d.ID); d.Topic != name || err == nil && i < 8 && d.Position != receipts[i].Position {
+			if i, err := strconv.Atoi(d.ID); d.Topic != name || d.Route != name || err == nil && i < 8 && d.Position != receipts[i].Position {
 				t.Errorf("%s got %q from topic %s at %+v", g.Group, d.ID, d.Topic, d.Position)
 			}
 			if partitions[d.Position.Partition] = true; d.ID == "1" && g.Ordered {

@@ -364,7 +364,8 @@ func (s *sending) explain(ctx context.Context) {
 	ctx, done := p.c.while(ctx)
 	defer done()
 	kind := broker.ErrUnavailable
-	if _, err := p.c.streamOf(ctx, p.topic); err != nil && kindOf(err) == broker.ErrNotFound {
+	first := slices.IndexFunc(s.receipts, func(r broker.Receipt) bool { return r.Err == errNoStream })
+	if _, err := p.c.streamOf(ctx, subjectOf(&s.msgs[first], p.topic, p.partitions)); err != nil && kindOf(err) == broker.ErrNotFound {
 		kind = broker.ErrUnroutable
 	}
 	for i := range s.receipts {

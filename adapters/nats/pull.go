@@ -210,7 +210,7 @@ func (t *taking) add(m *natsgo.Msg, a ackInfo) {
 	d.Attempt = broker.Attempt{Number: int(a.delivered), Trust: broker.Exact}
 	d.Position = broker.Position{Partition: partitionOf(m.Subject), Offset: a.stream}
 	if d.Position.Partition != "" {
-		d.Topic = t.s.topic
+		d.Topic, d.Route = t.s.topic, t.s.topic
 	}
 	d.Lease = lease
 	token.Epoch, token.Tag, token.Ref = t.p.epoch, a.stream, h

@@ -59,6 +59,7 @@ type receiver struct {
 	c        *conn
 	stream   string
 	consumer string
+	source   string // the subscription, as dead letters name it
 	stated   broker.Entity
 	next     string // subject of a pull
 	rtt      time.Duration
@@ -147,7 +148,7 @@ func (c *conn) newReceiver(m *driver.Monitor, stream, consumer string, stated br
 	r.reaping, r.giveUp = context.WithCancel(context.Background())
 	r.timer = time.NewTimer(time.Hour)
 	r.timer.Stop()
-	r.link = c.link.Load()
+	r.link, r.source = c.link.Load(), r.name()
 	return r
 }
 
@@ -235,13 +236,10 @@ func settingsOf(cfg jetstream.ConsumerConfig, stated broker.Entity) *settings {
 
 // Receive pulls once after the other until one brings something.
 func (r *receiver) Receive(ctx context.Context, most int, out *driver.Batch) error {
-	select {
-	case r.receiving <- struct{}{}:
-	case <-r.closing: // Close keeps the token
+	if !r.enter() {
 		return broker.Errorf(broker.ErrClosed, nil, "receive from %s", r.name())
 	}
-	defer func() { <-r.receiving }()
-	r.adopt()
+	defer r.leaveReceive()
 	defer func() { r.watchIdle(out.Len() > 0 || errors.Is(ctx.Err(), context.DeadlineExceeded)) }()
 	if err := r.pending; err != nil {
 		r.pending = nil
@@ -293,6 +291,20 @@ func (r *receiver) Receive(ctx context.Context, most int, out *driver.Batch) err
 		}
 	}
 }
+
+// enter takes the receiving token, and the pull that an earlier call has left. It reports
+// false after Close, which keeps the token.
+func (r *receiver) enter() bool {
+	select {
+	case r.receiving <- struct{}{}:
+	case <-r.closing:
+		return false
+	}
+	r.adopt()
+	return true
+}
+
+func (r *receiver) leaveReceive() { <-r.receiving }
 
 // step runs one pull, or takes what the standing pulls bring next. A stream first finishes
 // the pull of an earlier Receive.

@@ -47,8 +47,8 @@ func StreamPort(port int) Option { return option(config.StreamPort(port)) }
 func Window(n int) Option { return option(config.Window(n)) }
 
 // OrderedWindow lets the receiver of an ordered subscription hold n messages, so that their
-// keys run in parallel. All receivers of a quorum queue must use the same n. A crash counts
-// as a delivery of all n messages. Parameter ordered-window. Default: 1.
+// keys run in parallel. All receivers of a quorum queue must use the same n, and the queue
+// must have no delivery limit. Parameter ordered-window. Default: 1.
 func OrderedWindow(n int) Option { return option(config.OrderedWindow(n)) }
 
 // MaxInFlight limits the unconfirmed messages of one publisher. Publish sends the rest as

@@ -104,7 +104,7 @@ func (c *conn) OpenPublisher(ctx context.Context, topic string, opts ...broker.P
 	}
 	p := &publisher{driver: d, topic: topic, limits: d.Limits(), conn: c, monitor: monitorOf(d, c.monitor)}
 	if s, ok := d.(SharingPublisher); ok && s.SharesRequests() && c.fenced {
-		p.sharer = &sharer{driver: d, topic: topic, gate: &p.gate}
+		p.sharer = &sharer{driver: d, topic: topic, gate: &p.gate, left: map[string][]*shared{}}
 	}
 	if err := c.remember(ctx, p, "open publisher", topic); err != nil {
 		return nil, err

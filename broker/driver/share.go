@@ -50,7 +50,8 @@ type sharer struct {
 	inFlight atomic.Int32
 
 	mu   sync.Mutex
-	open *shared // the batch that calls can still join
+	open *shared              // the batch that calls can still join
+	left map[string][]*shared // by key: running batches with a message whose caller has given up
 }
 
 // shared is a batch of merged calls.
@@ -61,9 +62,19 @@ type shared struct {
 	msgs     []broker.Message
 	receipts []broker.Receipt
 	done     chan struct{}
+
+	// Guarded by the sharer's mutex.
+	left  []string // the batch's keys in sharer.left
+	ended bool
 }
 
 func (s *sharer) publish(ctx context.Context, msgs []broker.Message, receipts []broker.Receipt) {
+	if err := s.awaitAbandoned(ctx, msgs); err != nil {
+		for i := range receipts {
+			receipts[i] = broker.Receipt{Verdict: broker.Refused, Err: err}
+		}
+		return
+	}
 	defer s.inFlight.Add(-1)
 	size := s.batchSize(int(s.inFlight.Add(1)))
 	if size <= 1 || len(msgs) > 1 || len(msgs[0].Body) > maxSharedBody {
@@ -83,7 +94,7 @@ func (s *sharer) publish(ctx context.Context, msgs []broker.Message, receipts []
 		receipts[0] = b.receipts[i]
 	case <-ctx.Done():
 		receipts[0].Err = broker.Errorf(broker.ErrUnknownOutcome, context.Cause(ctx), "publish %q to %s", m.ID, s.topic)
-		s.leave(b)
+		s.leave(b, m.Key)
 	}
 }
 
@@ -121,10 +132,35 @@ func (s *sharer) batchSize(inFlight int) int {
 	return n
 }
 
-// leave cancels b if nobody waits for it any more.
-func (s *sharer) leave(b *shared) {
+// awaitAbandoned waits for the batches that may still send an abandoned message with a key
+// of msgs. Otherwise that message could be stored after them.
+func (s *sharer) awaitAbandoned(ctx context.Context, msgs []broker.Message) error {
+	for i := range msgs {
+		if msgs[i].Key == "" {
+			continue
+		}
+		s.mu.Lock()
+		batches := slices.Clone(s.left[msgs[i].Key])
+		s.mu.Unlock()
+		for _, b := range batches {
+			select {
+			case <-b.done:
+			case <-ctx.Done():
+				return broker.Errorf(broker.ErrUnavailable, context.Cause(ctx), "publish to %s: not sent, because an earlier message of key %q is still in flight", s.topic, msgs[i].Key)
+			}
+		}
+	}
+	return nil
+}
+
+// leave records that the caller of a message has given up. It cancels b if nobody waits for
+// it any more.
+func (s *sharer) leave(b *shared, key string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if key != "" && !b.ended {
+		s.left[key], b.left = append(s.left[key], b), append(b.left, key)
+	}
 	if b.callers.Add(-1) == 0 {
 		b.cancel()
 		s.seal(b)
@@ -151,4 +187,13 @@ func (s *sharer) send(b *shared) {
 	b.receipts = make([]broker.Receipt, len(b.msgs))
 	s.driver.Publish(b.ctx, b.msgs, b.receipts)
 	close(b.done)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	b.ended = true
+	for _, key := range b.left {
+		if s.left[key] = slices.DeleteFunc(s.left[key], func(o *shared) bool { return o == b }); len(s.left[key]) == 0 {
+			delete(s.left, key)
+		}
+	}
 }

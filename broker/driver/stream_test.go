@@ -291,3 +291,49 @@ func TestConcurrentPublishesShareRequests(t *testing.T) {
 		t.Log(requests.Load(), "requests")
 	})
 }
+
+// A merged message can be sent after its caller has given up, but not after the next of its key.
+func TestAbandonedMessageIsNotOvertaken(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		f := newFake()
+		var mu sync.Mutex
+		var stored []string
+		f.pub = func(_ context.Context, msgs []broker.Message, receipts []broker.Receipt) {
+			if msgs[0].ID != "second" {
+				time.Sleep(time.Minute) // the broker pushes back
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			for i, m := range msgs {
+				if receipts[i].Verdict = broker.Stored; m.Key != "" {
+					stored = append(stored, m.ID)
+				}
+			}
+		}
+		conn := driver.New(sharingConn{f})
+		p, err := conn.OpenPublisher(t.Context(), "topic")
+		if err != nil {
+			t.Fatal(err)
+		}
+		var others sync.WaitGroup
+		for range 10 {
+			others.Go(func() { _, _ = p.Publish(t.Context(), broker.Message{ID: "other"}) })
+		}
+		synctest.Wait()
+		for _, c := range []struct {
+			id      string
+			timeout time.Duration
+			want    broker.Verdict
+		}{{"first", time.Second, broker.Unknown}, {"second", time.Second, broker.Refused}, {"second", time.Hour, broker.Stored}} {
+			ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
+			rs, err := p.Publish(ctx, broker.Message{ID: c.id, Key: "k"})
+			if cancel(); rs[0].Verdict != c.want {
+				t.Errorf("%s is %v, want %v: %v", c.id, rs[0].Verdict, c.want, err)
+			}
+		}
+		others.Wait()
+		if err := conn.Close(t.Context()); err != nil || fmt.Sprint(stored) != "[first second]" {
+			t.Errorf("stored %v: %v", stored, err)
+		}
+	})
+}

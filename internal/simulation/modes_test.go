@@ -51,7 +51,7 @@ func modes() []sim.Mode {
 		mode("servicebus-queue", servicebus.BoundaryQueue(), startServiceBus(""), named(""), cutLostDeliveries, withWindow(window)),
 		mode("servicebus-sessions", servicebus.BoundarySessions(), startServiceBus("?sessions=true"), named(""), ordered, cutLostDeliveries, withWindow(window)),
 		mode("rabbitmq-quorum", rabbitmq.BoundaryQuorum(), startRabbitMQ("?queue=quorum"), grouped, optionalOrder, cutLost),
-		mode("rabbitmq-ordered-window", rabbitmq.BoundaryQuorum(), startRabbitMQ("?ordered-window=8"), grouped, ordered, cutLost),
+		mode("rabbitmq-ordered-window", rabbitmq.BoundaryQuorum(), startRabbitMQ("?ordered-window=8"), grouped, ordered, cutLost, noLimit),
 		mode("rabbitmq-classic", rabbitmq.BoundaryClassic(), startRabbitMQ("?queue=classic"), grouped, optionalOrder, cutLost, noLease, noLimit),
 		mode("rabbitmq-stream", rabbitmq.BoundaryStream(), startRabbitMQ("?queue=stream&stream-port=PORT"), grouped, optionalOrder, cutLost, noLease),
 		mode("nats", nats.Boundary(), startNATS, grouped, optionalOrder, withWindow(window)),

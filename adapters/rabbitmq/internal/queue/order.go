@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"context"
+	"math"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -35,6 +37,28 @@ func newKeyOrder(now func() time.Time, more chan struct{}) *keyOrder {
 		return m.Key
 	}
 	return &keyOrder{tracker: offsets.Tracker[prefetched]{Key: key, Now: now, Ordered: true}, more: more}
+}
+
+// checkWindow refuses an ordered window on a queue with a delivery limit. The queue counts
+// each return of the window for all its messages, so one message that hangs or crashes its
+// handler would take those behind it over the limit.
+func (r *receiver) checkWindow(ctx context.Context) error {
+	if !r.entity.Ordered || r.c.OrderedWindow <= 1 {
+		return nil
+	}
+	d, err := r.c.lookUp(ctx, r.queue, r.entity)
+	if err != nil {
+		return err
+	}
+	limited := r.entity.MaxDeliveries > 0
+	if d != nil {
+		limit, set := d.args[argDeliveryLimit].(int64)
+		limited = limited || set && limit >= 0 && limit < math.MaxInt32
+	}
+	if limited {
+		return broker.Errorf(broker.ErrUnsupported, nil, "ordered-window needs a queue without a delivery limit; use ConsumeOptions.MaxAttempts in place of MaxDeliveries")
+	}
+	return nil
 }
 
 // orderArguments returns the arguments of a consumer with a keyOrder. From 4.3 on, the node's

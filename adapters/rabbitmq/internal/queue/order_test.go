@@ -11,12 +11,13 @@ import (
 	"github.com/onceline/onceline/adapters/rabbitmq/internal/config"
 	"github.com/onceline/onceline/adapters/rabbitmq/internal/rabbittest"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/broker/driver"
 )
 
 // windowed runs a test with an ordered subscription and a window of 64.
 func windowed(t *testing.T, test func(*testing.T, broker.Conn, broker.Entity, broker.Publisher)) {
 	distant(t, func(t *testing.T, _ *host, c broker.Conn, _ broker.Publisher) {
-		e := broker.Entity{Topic: "orders", Group: "billing", Ordered: true, Lease: time.Minute, MaxDeliveries: 3, DeadLetter: "dead"}
+		e := broker.Entity{Topic: "orders", Group: "billing", Ordered: true, Lease: time.Minute, DeadLetter: "dead"}
 		at.Ensure(t, c, e)
 		test(t, c, e, at.OpenPublisher(t, c, e.Topic))
 	}, config.OrderedWindow(64))
@@ -38,20 +39,32 @@ func TestOrderedWindowPassesANack(t *testing.T) {
 	})
 }
 
-func TestOrderedWindowCountsItsRedeliveries(t *testing.T) {
+func TestOrderedWindowPassesADeadLetter(t *testing.T) {
 	windowed(t, func(t *testing.T, c broker.Conn, e broker.Entity, p broker.Publisher) {
 		at.Publish(t, p, at.Keyed("k", "bad", "good")...)
 		r := at.Subscribe(t, c, e)
-		for range e.MaxDeliveries {
-			at.WantStates(t, at.Settle(t, r, broker.Nack, *at.ReceiveOne(t, r)), broker.Sent)
+		for _, action := range []broker.Action{broker.Nack, broker.DeadLetter} {
+			at.WantStates(t, at.Settle(t, r, action, *at.ReceiveOne(t, r)), broker.Sent)
 		}
 		if d := at.ReceiveOne(t, r); d.ID != "good" || d.Attempt.Number != 1 {
 			t.Errorf("got %s at attempt %d", d.ID, d.Attempt.Number)
 		}
-		if d := at.ReceiveOne(t, at.Subscribe(t, c, e.DeadLetters())); d.ID != "bad" {
-			t.Errorf("%s was dead-lettered", d.ID)
+		if d := at.ReceiveOne(t, at.Subscribe(t, c, e.DeadLetters())); d.ID != "bad" || d.Headers.Get(driver.HeaderAttempts) != "2" {
+			t.Errorf("the dead letter is %+v", d.Message)
 		}
 	})
+}
+
+func TestOrderedWindowRefusesADeliveryLimit(t *testing.T) {
+	t.Parallel()
+	h := emulate(t)
+	e := broker.Entity{Topic: "orders", Group: "billing", Ordered: true, MaxDeliveries: 3, DeadLetter: "dead"}
+	at.Ensure(t, h.dial(t), e)
+	for _, stated := range []int{3, 0} {
+		e.MaxDeliveries = stated
+		_, err := broker.Subscribe(t.Context(), h.dial(t, config.OrderedWindow(2)), e)
+		at.WantErr(t, err, broker.ErrUnsupported)
+	}
 }
 
 // The node's own timeout would return only the first message, and give the next receiver

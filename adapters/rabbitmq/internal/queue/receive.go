@@ -79,7 +79,11 @@ func (c *conn) OpenReceiver(ctx context.Context, subscription string, o broker.R
 	r := &receiver{c: c, queue: subscription, entity: entity, lease: c.ConsumerTimeout,
 		token: make(chan struct{}, 1), closing: make(chan struct{})}
 	r.life, r.end = context.WithCancel(context.Background())
-	ch, err := r.ready(ctx)
+	var ch *channel
+	err := r.checkWindow(ctx)
+	if err == nil {
+		ch, err = r.ready(ctx)
+	}
 	if err != nil {
 		r.end()
 		return nil, failure(ctx, err, "open receiver %s", subscription)
