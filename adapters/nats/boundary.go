@@ -200,7 +200,7 @@ func entries() map[boundary.Claim]boundary.Entry {
 		boundary.DeliverLeaseMax: {Declared: boundary.NoLimit, Sources: []string{"NATS-F-140"},
 			Note: "A lease can be extended for ever, so a handler that hangs while its lease is extended holds the message for ever. Give handlers a timeout."},
 		boundary.DeliverOrderHeadOfLine: {Declared: boundary.AllWait, Documented: boundary.AllWait, Sources: []string{"NATS-F-30"},
-			Note: "With Entity.Ordered one message is in flight at a time, so a slow message blocks all keys. If that is too slow, shard the keys over several topics."},
+			Note: "With Entity.Ordered one message is in flight at a time, so a slow message blocks all keys. Entity.Partitions lets keys run in parallel."},
 		boundary.DeliverOrderKey: {Declared: boundary.OverNack, Documented: boundary.OverNack, Sources: []string{"NATS-F-30"},
 			Note: "Needs Entity.Ordered, which allows one unsettled delivery for the whole subscription. Without it, later messages overtake a nacked one."},
 		boundary.DeliverOrderRedelivery: {Declared: boundary.OverNack, Documented: boundary.OverNack, Sources: []string{"NATS-F-30"},

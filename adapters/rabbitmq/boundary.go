@@ -119,7 +119,7 @@ func sharedEntries() map[boundary.Claim]boundary.Entry {
 			Note: "A publish that is retried after a lost confirm is stored twice, and the copy is not marked. Deduplicate by ID in the consumer."},
 		boundary.DeliverHalfOpen: {Declared: boundary.Recovers, Sources: []string{"RMQ-F-220"}},
 		boundary.DeliverOrderHeadOfLine: {Declared: boundary.AllWait, Sources: []string{"RMQ-F-21"},
-			Note: "With Entity.Ordered one message is in flight at a time, so a slow message blocks all keys. If that is too slow, shard the keys over several queues."},
+			Note: "With Entity.Ordered one message is in flight at a time, so a slow message blocks all keys. The URL parameter ordered-window lets keys run in parallel."},
 		boundary.DeliverOrderRedelivery: {Declared: boundary.OverNack, Sources: []string{"RMQ-F-12", "RMQ-F-19", "RMQ-F-21", "RMQ-F-40"},
 			Note: "Needs Entity.Ordered. Without it, messages that were already delivered overtake a redelivered one."},
 		boundary.DeliverPrefetch: {Declared: boundary.Exact, Documented: boundary.Exact, Sources: []string{"RMQ-F-160"},
