@@ -1,6 +1,7 @@
 package servicebus
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,14 +46,15 @@ type sessionPool struct {
 	changed chan struct{} // holds a token when another accept may be due
 	failed  chan error    // holds the first error that Receive hasn't seen
 
-	mu        sync.Mutex
-	allowed   int // accepts at a time
-	accepting int // accepts under way
-	starting  int // those, plus the sessions that have offered nothing yet
-	sessions  int // goroutines
-	failures  int // of accepts and sessions, each within calmAfter of the last
-	failedAt  time.Time
-	kept      []*inbox // sessions with deliveries in flight when the pool stopped
+	mu          sync.Mutex
+	allowed     int // accepts at a time
+	accepting   int // accepts under way
+	starting    int // those, plus the sessions that have offered nothing yet
+	sessions    int // goroutines
+	failures    int // of accepts and sessions, each within calmAfter of the last
+	failedAt    time.Time
+	firstCredit int
+	kept        []*inbox // sessions with deliveries in flight when the pool stopped
 }
 
 // offer is the next messages of a session. Receive replies how many it took.
@@ -143,10 +145,13 @@ func (b *inbox) nackedBefore(seq int64) bool {
 	return false
 }
 
-// acceptMore starts as many accepts as it takes to use the credit.
+// acceptMore starts as many accepts as it takes to use the credit. Quick handlers raise the
+// credit however few sessions there are, so it counts only in proportion to those held.
 func (p *sessionPool) acceptMore(credit int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.firstCredit = cmp.Or(p.firstCredit, credit)
+	credit = min(credit, p.firstCredit+(p.sessions-p.starting)*firstDepth)
 	for p.accepting < p.allowed && p.starting*firstDepth < credit && p.sessions < maxSessions && p.ctx.Err() == nil {
 		p.accepting++
 		p.starting++
