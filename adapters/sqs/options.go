@@ -32,7 +32,7 @@ type options struct {
 const (
 	defaultWait     = 5 * time.Second
 	maxWait         = 20 * time.Second // SQS-F-42
-	defaultRequests = 64
+	defaultRequests = 128
 
 	// defaultFollowUps is how many polls a direct Receive sends after a full one. It is
 	// low, because SQS bills those that find nothing.
@@ -133,7 +133,7 @@ func PollWait(d time.Duration) Option {
 }
 
 // MaxRequests is how many requests one Publish, Receive or Settle may have under
-// way at a time, 10 messages each, and how many polls broker.Consume runs. Default: 64, and
+// way at a time, 10 messages each, and how many polls broker.Consume runs. Default: 128, and
 // 8 for a direct Receive.
 func MaxRequests(n int) Option {
 	return func(o *options) error {

@@ -115,7 +115,7 @@ type puller struct {
 func newPuller(r *receiver, d PullingReceiver) *puller {
 	l := d.PullLimits()
 	l.Batch, l.Idle = max(l.Batch, 1), min(max(l.Idle, 1), l.Requests)
-	p := &puller{r: r, driver: d, limits: l, allowed: min(l.Idle+1, l.Requests), ended: make(chan struct{}, 1)}
+	p := &puller{r: r, driver: d, limits: l, allowed: min(max(l.Idle, 8), l.Requests), ended: make(chan struct{}, 1)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p
 }
