@@ -41,8 +41,8 @@ const (
 	maxSharedBody = 64 << 10
 )
 
-// sharer merges the calls that are ready to run at the same moment. It has no timer and
-// never waits for an earlier request, so it adds no latency.
+// sharer merges the calls that are ready to run at the same moment. It has no timer, and
+// waits for an earlier request only to keep the order of a key.
 type sharer struct {
 	driver   Publisher
 	topic    string

@@ -27,7 +27,10 @@ type consumer struct {
 // ready says whether the consumer can take a message.
 func (c *consumer) ready() bool {
 	ch := c.ch
-	if c.suspended || c.late > 0 || ch.c.out.isFull() {
+	// A quorum queue fills a prefetch count in one step, whatever becomes of the
+	// connection (RMQ-F-451).
+	atOnce := c.q.quorum && c.prefetch > 0 && !c.noAck
+	if c.suspended || c.late > 0 || !atOnce && ch.c.out.isFull() {
 		return false
 	}
 	return c.noAck || (c.prefetch == 0 || c.inflight < c.prefetch) && (ch.global == 0 || ch.inflight < ch.global)
