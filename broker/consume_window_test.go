@@ -105,7 +105,7 @@ func TestConsumeSharesABacklog(t *testing.T) {
 	})
 }
 
-// Acks that wait for the broker take no credit, but deliveries behind a stuck key do.
+// However quick the other handlers are, the deliveries behind a stuck key stay bounded.
 func TestStuckKeyFillsOnlyTheWindow(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		r := newRig(t, broker.Entity{})

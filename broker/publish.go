@@ -15,8 +15,8 @@ type Publisher interface {
 	// returned, nothing of the call is sent any more; where an SDK can't take
 	// a message back, a later Publish of the same ID joins the one in flight
 	// instead of adding a copy. Concurrent calls may share a request, which
-	// goes on until the last of them has returned. A later message with the key
-	// of one that was left there waits for that request.
+	// goes on until the last of them has returned. If a call gives up, a later
+	// Publish with its message's key first waits for that request to end.
 	//
 	// An invalid message is Refused before a byte of it is sent ([ErrInvalid],
 	// [ErrTooLarge], [ErrClosed]) and harms no other message of the call.

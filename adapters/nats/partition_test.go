@@ -58,7 +58,7 @@ func TestPartitionsShareABacklog(t *testing.T) {
 	}, orderedIn(32))
 }
 
-// An idle consumer has a pull waiting on every partition, and its end costs no attempt.
+// An idle consumer has a pull waiting on every partition, and leaves none open when it ends.
 func TestIdlePartitions(t *testing.T) {
 	distant(t, func(t *testing.T, c broker.Conn, e broker.Entity, p broker.Publisher) {
 		r, delays := at.Subscribe(t, c, e), make(chan time.Duration)
@@ -128,7 +128,7 @@ func TestPartitionThatIsGone(t *testing.T) {
 	at.WantErr(t, err, broker.ErrUnroutable)
 }
 
-// Every kind of group gets every kind of message of a topic with partitions.
+// Ordered and unordered groups get the keyed, delayed and foreign messages of a topic.
 func TestPartitionedTopic(t *testing.T) {
 	t.Parallel()
 	c := dialShared(t, Schedules())

@@ -37,7 +37,7 @@ func Shared(ctx context.Context) bool { return ctx.Value(sharedKey{}) != nil }
 const (
 	// alone is how many calls may be in flight before further ones are merged.
 	alone = 4
-	// maxSharedBody is the largest body that gains more from merging than its copy costs.
+	// maxSharedBody is the largest body to merge, because merging copies the body.
 	maxSharedBody = 64 << 10
 )
 
