@@ -1,0 +1,92 @@
+package nats
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strconv"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/onceline/onceline/broker"
+)
+
+const defaultLease = 30 * time.Second // NATS-F-21
+
+// settings are what the server has of the consumer.
+type settings struct {
+	lease         time.Duration
+	batch         int // most that one pull may ask for; 0: no limit
+	maxAckPending int // 0: no limit
+	expiry        time.Duration
+	grace         time.Duration // maxGrace, or less for a short lease
+	maxDeliveries int           // enforced here
+	dropsAt       int           // the server's own limit of deliveries; 0: none
+	deadLetter    string        // subject
+	topic         string        // empty if unknown
+	partitions    int           // that have a consumer each
+}
+
+// ReceiverLimits implements driver.LimitedReceiver.
+func (r *receiver) ReceiverLimits() broker.ReceiverLimits {
+	s := r.settings.Load()
+	if s.dropsAt > 0 && s.maxDeliveries == 0 {
+		return broker.ReceiverLimits{MaxDeliveries: s.dropsAt, DropsAtLimit: true}
+	}
+	return broker.ReceiverLimits{MaxDeliveries: s.maxDeliveries}
+}
+
+// lookUp reads the consumer's settings.
+func (r *receiver) lookUp(ctx context.Context) error {
+	ctx, done := r.c.while(ctx)
+	defer done()
+	cfg, err := r.c.lookUpConsumer(ctx, r.stream, r.consumer)
+	switch {
+	case r.c.lookupDenied(err):
+		r.c.warnOnce("subscription "+r.name(), err)
+		if r.settings.Load() != nil {
+			return nil
+		}
+		cfg = r.c.consumerConfig(r.stated, r.c.streamConfig(r.stated, r.stream), r.consumer)
+		cfg.AckWait = cmp.Or(cfg.AckWait, defaultLease)
+	case errors.Is(err, jetstream.ErrNotPullConsumer):
+		return broker.Errorf(broker.ErrUnsupported, err, "subscription %s", r.name())
+	case err != nil:
+		return failure(ctx, err, "subscription %s", r.name())
+	}
+	if cfg.AckPolicy != jetstream.AckExplicitPolicy {
+		return broker.Errorf(broker.ErrUnsupported, nil, "subscription %s: ack policy %s, want explicit", r.name(), cfg.AckPolicy)
+	}
+	r.settings.Store(settingsOf(cfg, r.stated))
+	return nil
+}
+
+// settingsOf returns a consumer's settings, completed by the stated ones.
+func settingsOf(cfg jetstream.ConsumerConfig, stated broker.Entity) *settings {
+	s := &settings{lease: cfg.AckWait, dropsAt: max(cfg.MaxDeliver, 0), partitions: partitionCount(cfg.Metadata)}
+	// A BackOff list replaces AckWait (NATS-F-22): the shortest counts.
+	for _, b := range cfg.BackOff {
+		s.lease = min(s.lease, b)
+	}
+	s.expiry, s.grace = min(maxExpiry, s.lease/4), min(maxGrace, s.lease/4)
+	if cfg.MaxAckPending > 0 {
+		s.batch, s.maxAckPending = cfg.MaxAckPending, cfg.MaxAckPending
+	}
+	if cfg.MaxRequestBatch > 0 && (s.batch == 0 || cfg.MaxRequestBatch < s.batch) {
+		s.batch = cfg.MaxRequestBatch
+	}
+	if cfg.MaxRequestExpires > 0 {
+		s.expiry = min(s.expiry, cfg.MaxRequestExpires)
+	}
+	s.topic = cmp.Or(cfg.Metadata[metaTopic], stated.Topic)
+	s.deadLetter = cmp.Or(cfg.Metadata[metaDeadLetter], stated.DeadLetter)
+	if s.deadLetter != "" {
+		stored, _ := strconv.Atoi(cfg.Metadata[metaMaxDeliveries])
+		s.maxDeliveries = cmp.Or(stored, stated.MaxDeliveries, s.dropsAt)
+		if s.dropsAt > 0 { // dead-letter the last nack, before the server gives up
+			s.maxDeliveries = min(s.maxDeliveries, s.dropsAt)
+		}
+	}
+	return s
+}
