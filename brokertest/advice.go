@@ -11,9 +11,8 @@ import (
 
 const shortenLease = "shorten the handler's lease in the test (dedup.CallOptions.Bound, dedup.LeaseOptions.Lease)"
 
-// storeClaims has one claim for each kind of dedup store. The claim's declared answer shows
-// whether that store prevents a scenario's failure, and so whether a report may suggest the
-// store.
+// storeClaims holds, for one scenario, the claim that tests each kind of dedup store in it. A
+// failure report suggests a store only if the broker declares the answer Once for that claim.
 type storeClaims struct{ inbox, position, call boundary.Claim }
 
 // advise returns the fixes for the failed run of a scenario.
@@ -112,9 +111,10 @@ func (e *explorer) diagnose(name Scenario) (fixes []string, needsStore bool) {
 }
 
 // storeFixes suggests a dedup store for each kind of effect (SQL, HTTP or publish) that was
-// repeated or lost. It finds those kinds by comparing the number of writes with that of the run
-// without faults. If no number differs, it uses all kinds that the handler called. If the
-// handler called none, it uses every kind.
+// repeated or lost. Such a kind has a different number of writes than in the run without faults.
+//
+// If no number differs, storeFixes suggests stores for all kinds that the handler called. If the
+// handler called none, it suggests stores for every kind.
 func (e *explorer) storeFixes(claims storeClaims) (fixes []string) {
 	want, got := e.clean.writesSoFar(), e.last.writesSoFar()
 	suspects := maps.Clone(want)

@@ -17,12 +17,12 @@ type Test struct {
 	// sqs.BoundaryStandard(), or from [broker.CapabilitiesOf].
 	Boundary boundary.Boundary
 
-	// Ordered states that the subscription has Entity.Ordered. Messages with the same Key
-	// are then never reordered.
+	// Ordered must be true if the service's subscription was created with Entity.Ordered. The
+	// scenarios then never reorder messages that have the same Key.
 	Ordered bool
 
-	// Messages are in publishing order, and need distinct IDs. A few are enough, because
-	// most scenarios run several times for each message.
+	// Messages are the messages to deliver, in publishing order. Their IDs must be distinct. A
+	// few are enough, because most scenarios run several times for each message.
 	Messages []broker.Message
 
 	// Setup returns the service with empty state. It is called for every run. Create
@@ -49,8 +49,8 @@ type Test struct {
 	// very slow machine a race can therefore be missed.
 	RealTime bool
 
-	// ReplayAfter is the time between the first deliveries and the [Replay]. Markers must
-	// last at least this long.
+	// ReplayAfter is the time between the first deliveries and the [Replay]. To pass, the
+	// service must remember processed IDs for at least this long.
 	//
 	// Zero means one hour. With RealTime and without [Service.Elapse], the test really waits
 	// for ReplayAfter, and zero means that the expiry of markers is not tested.
@@ -83,8 +83,9 @@ type Service struct {
 	Elapse func(d time.Duration)
 }
 
-// Failure is a run that left the wrong state, or a message that was never acked. With
-// [Test.Strict], a scenario that could not be tested is also a Failure, and has no Events.
+// Failure describes a failed scenario: Service.Check returned an error, or a message was never
+// acked. With [Test.Strict], a scenario that could not be tested is also a Failure, and has no
+// Events.
 type Failure struct {
 	Scenario Scenario
 	Broker   string   // Boundary.Of
@@ -128,8 +129,8 @@ func Run(t *testing.T, test Test) {
 	})
 }
 
-// Failures is [Run], but returns the failures instead of failing the test. Use it to
-// accept a scenario's failure, or to prove that a check can fail.
+// Failures is like [Run], but returns the failures instead of failing the test. Use it to
+// tolerate the failure of a scenario, or to prove that your check can fail.
 func Failures(t *testing.T, test Test) []Failure {
 	t.Helper()
 	var all []Failure

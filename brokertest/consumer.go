@@ -12,7 +12,7 @@ import (
 	"github.com/onceline/onceline/broker"
 )
 
-// consumer is one process of the service.
+// consumer simulates one process of the service under test.
 type consumer struct {
 	run     *run
 	name    string
@@ -22,7 +22,7 @@ type consumer struct {
 
 	running         atomic.Int32 // handlers that have not ended
 	crashed         atomic.Bool
-	delayBackground atomic.Bool // delay the steps that run outside a handler's goroutine
+	delayBackground atomic.Bool // if true, calls from goroutines other than a handler's are delayed
 
 	mu       sync.Mutex
 	fault    *fault      // the armed fault, or nil
@@ -76,13 +76,13 @@ const (
 	errorAfter
 	statusBefore   // the request is not sent, and gets an HTTP 503 response
 	statusAfter    // the request is sent, but its response is replaced by HTTP 504
-	outage         // errorBefore, and the dependency keeps failing
-	statusOutage   // statusBefore, and the dependency keeps failing
+	outage         // like errorBefore, but later calls to the dependency fail too
+	statusOutage   // like statusBefore, but later requests fail too
 	throttled      // the request is not sent, and gets an HTTP 429 response
 	statementError // a statement fails, and its transaction stays open
 )
 
-// statuses has the response of each HTTP fault.
+// statuses maps each kind of HTTP fault to the status code that it returns.
 var statuses = map[faultKind]statusError{
 	statusBefore: http.StatusServiceUnavailable, statusOutage: http.StatusServiceUnavailable,
 	statusAfter: http.StatusGatewayTimeout, throttled: http.StatusTooManyRequests,
@@ -108,7 +108,7 @@ type fault struct {
 	remaining int                  // counts matching steps down; the fault is injected at zero
 	at        atomic.Pointer[step] // the step into which the fault was injected
 
-	stalled, resume chan struct{} // closed to report a stall, and to end it
+	stalled, resume chan struct{} // stalled is closed when the stall begins; closing resume ends it
 	losesLease      *delivery     // the delivery whose lease ends with the stall, or nil
 }
 
@@ -152,6 +152,7 @@ func (r *run) startConsumer() *consumer {
 	return c
 }
 
+// arm makes f the consumer's pending fault.
 func (c *consumer) arm(f *fault) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -165,8 +166,8 @@ func (c *consumer) disarm() {
 	c.fault, c.down = nil, nil
 }
 
-// crash ends the consumer. Its goroutines can't be stopped, so its contexts are cancelled,
-// and its later calls and settlements are refused.
+// crash simulates a crash of the consumer. Goroutines can't be killed, so crash cancels the
+// consumer's contexts and makes its later calls and settles fail.
 func (c *consumer) crash(when string) {
 	c.run.eventf("%s crashes%s", c.name, when)
 	c.mu.Lock()

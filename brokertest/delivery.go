@@ -16,8 +16,8 @@ import (
 
 type deliveryKey struct{}
 
-// delivery is one call of a handler. It is also the delivery's broker.Handle, for
-// handlers that settle by themselves.
+// delivery is one call of a handler with one message. It implements broker.Handle, so that a
+// handler can settle the message itself.
 type delivery struct {
 	broker.Delivery
 	run      *run
@@ -25,7 +25,7 @@ type delivery struct {
 	message  *storedMessage
 	done     chan struct{} // closed when the handler has ended and the message is settled
 
-	leaseLost atomic.Bool // the broker accepts no settlement any more
+	leaseLost atomic.Bool // if true, every settle fails with LeaseLost
 	exited    atomic.Bool // Step has ended a goroutine of this delivery
 
 	err error // why the message is to be redelivered; valid after done is closed
@@ -65,7 +65,8 @@ func (r *run) attemptOf(m *storedMessage) broker.Attempt {
 	return broker.Attempt{Number: 1}
 }
 
-// start calls the handler on a new goroutine, which a crash may end.
+// start calls the handler on a new goroutine, and settles the message when the handler ends,
+// unless the consumer has crashed.
 func (d *delivery) start() {
 	ctx, cancel := context.WithCancel(context.WithValue(d.consumer.ctx, deliveryKey{}, d))
 	d.err = errors.New("the handler's goroutine exited")
@@ -86,13 +87,15 @@ func (d *delivery) start() {
 	}()
 }
 
-// callHandler is a function of its own so that onHandlerGoroutine can find it in a stack.
+// callHandler calls the handler. It is a separate function so that onHandlerGoroutine can find
+// its name in a stack trace.
 func (d *delivery) callHandler(ctx context.Context) {
 	delivered := d.Delivery
 	d.err = d.consumer.handler(ctx, &delivered)
 }
 
-// settleByResult settles the message by the handler's result, as broker.Consume does.
+// settleByResult acks, nacks or dead-letters the message, depending on the error that the
+// handler returned. It follows the rules of broker.Consume.
 func (d *delivery) settleByResult() {
 	s := broker.Settlement{Action: broker.Ack}
 	if d.err != nil {

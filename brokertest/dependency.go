@@ -30,7 +30,8 @@ func Step(ctx context.Context, name string) {
 	}
 }
 
-// dependencyKind selects the dedup store that a report suggests.
+// dependencyKind classifies a dependency as SQL, HTTP, publishing or other. A failure report
+// uses it to suggest a suitable dedup store.
 type dependencyKind int
 
 const (
@@ -80,7 +81,7 @@ func (d *Dependency) consumerOf(ctx context.Context) *consumer {
 	switch owner, found := ctx.Value(deliveryKey{}).(*delivery); {
 	case owner != nil:
 		return owner.consumer
-	case found || d.run == nil: // a nil delivery marks the context of a fake server
+	case found || d.run == nil: // serverTransport stores a nil delivery, to exempt the fake server's calls
 		return nil
 	}
 	return d.run.current.Load()

@@ -20,11 +20,12 @@
 //   - [Publisher] for published messages;
 //   - [Dependency] for any other client or fake.
 //
-// Create them in [Test.Setup], with its *testing.T. A call that lacks the handler's context
-// then counts as a call of the consumer that started last. Don't use a wrapper for the
-// storage of a fake, because the fake would receive the handler's faults.
+// Create the wrappers in [Test.Setup], with its *testing.T. If a call lacks the handler's
+// context, the wrapper then attributes it to the consumer that started last. Don't use a wrapper
+// for the storage of a fake, because the handler's faults would be injected into the fake.
 //
-// Most wrong handlers pass if no step is marked. Set [Test.Strict] to make that a failure.
+// Without steps, no fault can be injected inside the handler, and most incorrect handlers pass.
+// Set [Test.Strict] to fail the test in that case.
 //
 // docs/guides/testing-your-service.md has a complete example, and lists the limits.
 package brokertest

@@ -20,7 +20,7 @@ type suite struct {
 	sawWrapper bool       // the clean run created or called a Dependency
 	passed     []scenario // the scenarios that have passed so far
 	failed     []Scenario // the scenarios that have failed so far
-	patientRun *run       // the first run that waited for longWait in real time
+	patientRun *run       // the first run that waited longWait, in real time, for a postponed message
 }
 
 // explorer executes the runs of one scenario, and stops at the first failure.
@@ -121,8 +121,8 @@ func (e *explorer) failure(sc scenario) (f Failure, failed bool) {
 // hangLimit is the real time after which a run in virtual time counts as hung.
 const hangLimit = 30 * time.Second
 
-// runScript runs a script on a new service and checks the state. It reports whether the
-// run passed and reached the step of its fault, if it has one.
+// runScript sets up a new service, runs script against it and calls Service.Check. It returns
+// true if the run passed and its fault, if it has one, was injected.
 func (e *explorer) runScript(script func(*run)) (reached bool) {
 	if e.err != nil {
 		return false

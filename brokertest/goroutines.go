@@ -19,12 +19,14 @@ func onHandlerGoroutine() bool {
 	}
 }
 
-// bubbleGoroutine matches the header of a goroutine in a stack dump, with its state and bubble.
+// bubbleGoroutine matches a goroutine's header line in a stack dump. It captures the goroutine's
+// state and the number of its synctest bubble.
 var bubbleGoroutine = regexp.MustCompile(`(?m)^goroutine \d+ [^\[\n]*\[([^,\]]+).*synctest bubble (\d+)`)
 
-// blocksOnMutex waits until done is closed or all other goroutines of the bubble are
-// blocked, and reports whether one of them waits for a mutex. synctest.Wait would never
-// return in that case, so the states come from a stack dump. poll must tick in real time.
+// blocksOnMutex waits until done is closed or all other goroutines of the synctest bubble are
+// blocked. It reports whether one of those goroutines is waiting for a mutex. It reads their
+// states from a stack dump, because synctest.Wait doesn't return while a goroutine waits for a
+// mutex. poll must tick in real time.
 func blocksOnMutex(done <-chan struct{}, poll <-chan time.Time) bool {
 	dump := make([]byte, 64<<10)
 	for {

@@ -70,7 +70,7 @@ type serverTransport struct{ server http.Handler }
 
 // RoundTrip implements [http.RoundTripper].
 func (s serverTransport) RoundTrip(req *http.Request) (*http.Response, error) {
-	// The server is another process, so the consumer's faults don't apply to its calls.
+	// A real server would be another process, so exempt its calls from the consumer's faults.
 	received := req.Clone(context.WithValue(req.Context(), deliveryKey{}, (*delivery)(nil)))
 	received.RequestURI = req.URL.RequestURI()
 	if received.Body == nil {

@@ -28,7 +28,7 @@ const (
 	longWait, shortWait = 10 * time.Second, 2 * time.Second
 )
 
-// The reasons for which a run ends before its check.
+// These errors end a run before Service.Check is called.
 var (
 	errNeverAcked = errors.New("is not acked")
 	errPostponed  = errors.New("is still postponed")
@@ -39,8 +39,8 @@ var (
 // runs maps the *testing.T of each running Setup to its run.
 var runs sync.Map
 
-// run is one delivery of all messages to a newly set up service. The scenario's script function
-// acts as the broker.
+// run is one execution of a scenario: all messages are delivered to a newly set up service. The
+// scenario's script function acts as the broker.
 type run struct {
 	ctx     context.Context
 	test    *suite
@@ -54,7 +54,7 @@ type run struct {
 	consumers           int
 	fault               *fault // nil if the script injects none at a step
 	overlapped          bool   // a delivery started before the previous one had ended
-	settledDespiteFault bool   // the deliveries with the injected fault needed no redelivery
+	settledDespiteFault bool   // the message was acked or dead-lettered although a fault was injected
 
 	current      atomic.Pointer[consumer] // the consumer to which calls without a handler's context are attributed
 	deadLettered atomic.Bool
@@ -160,7 +160,7 @@ func (r *run) insertMessage(at int, m broker.Message) {
 // await waits for a delivery to end. If the handler hangs, it fails the run and returns false.
 func (r *run) await(d *delivery) bool { return r.awaitOr(d, nil) }
 
-// awaitOr is await, but also returns when stop is closed.
+// awaitOr is like await, but also returns when stop is closed.
 func (r *run) awaitOr(d *delivery, stop <-chan struct{}) bool {
 	limit := max(r.test.duration(24*time.Hour, 5*time.Minute), r.test.MaxPostpone)
 	select {
@@ -221,8 +221,8 @@ func (r *run) nextBatch(queue []*storedMessage) (batch, rest []*storedMessage) {
 	return splitByKey(queue, r.workers)
 }
 
-// splitByKey returns up to limit messages that broker.Consume could handle at once, which
-// excludes two messages with the same key. It also returns the remaining messages.
+// splitByKey selects up to limit messages from queue, no two of which have the same key.
+// broker.Consume could handle these concurrently. rest has the other messages.
 func splitByKey(queue []*storedMessage, limit int) (batch, rest []*storedMessage) {
 	for _, m := range queue {
 		if len(batch) < limit && !slices.ContainsFunc(batch, func(b *storedMessage) bool { return sameKey(b.Key, m.Key) }) {
@@ -252,7 +252,8 @@ func (r *run) consume(c *consumer, queue ...*storedMessage) {
 	}
 }
 
-// requeue moves m to the end of the queue, with the messages that must stay after it.
+// requeue appends m to the queue for redelivery. If the broker keeps key order, the later
+// messages with m's key move behind it.
 func (r *run) requeue(queue []*storedMessage, m *storedMessage) []*storedMessage {
 	others, delayed := []*storedMessage(nil), []*storedMessage{m}
 	for _, later := range queue {

@@ -14,17 +14,19 @@ type Scenario string
 
 // The scenarios, in the order in which they run.
 const (
-	// Clean delivers each message once, in order. It tests the check itself.
+	// Clean delivers each message once, in order, without faults. It shows that Service.Check
+	// can pass.
 	Clean Scenario = "clean"
-	// DuplicatePublish delivers a second copy from a producer that retried. It doesn't
-	// run where the broker drops such copies.
+	// DuplicatePublish delivers a second copy of a message, as if its producer had retried. It
+	// doesn't run if the broker drops such copies.
 	DuplicatePublish Scenario = "duplicate-publish"
-	// CrashBeforeAck ends the consumer after the handler returned, before its ack.
+	// CrashBeforeAck crashes the consumer after the handler has returned, but before the ack.
 	CrashBeforeAck Scenario = "crash-before-ack"
-	// CrashInHandler ends the consumer at each step in turn, that is, before and after each
+	// CrashInHandler crashes the consumer at each step in turn, that is, before and after each
 	// call to a dependency. It is skipped if the handler has no steps.
 	CrashInHandler Scenario = "crash-in-handler"
-	// CrashAfterAck ends the consumer directly after an ack, before its background work.
+	// CrashAfterAck crashes the consumer directly after an ack. Work that the handler left to
+	// another goroutine is lost.
 	CrashAfterAck Scenario = "crash-after-ack"
 	// FailBeforeEffect fails each call to a dependency without applying it. In one run the call
 	// fails once. In another run it keeps failing while the handler retries. The scenario is
@@ -42,7 +44,8 @@ const (
 	Reorder Scenario = "reorder"
 	// Replay publishes all messages again with the same IDs, after [Test.ReplayAfter].
 	Replay Scenario = "replay"
-	// Rewind reads a log again from its start. It runs only on brokers that keep one.
+	// Rewind redelivers all messages, as if an operator had reset the consumer's offset. It runs
+	// only for brokers that keep a log, such as Kafka.
 	Rewind Scenario = "rewind"
 )
 
@@ -123,8 +126,8 @@ func crashBeforeAck(e *explorer) {
 	}
 }
 
-// crashAfterAck ends the consumer after each ack. Until then, calls from other goroutines
-// than the handler's are delayed, so that the ack overtakes any background work.
+// crashAfterAck crashes the consumer after each ack in turn. Before the crash, it delays calls
+// from goroutines other than the handler's, so that background work is still unfinished.
 func crashAfterAck(e *explorer) {
 	for i := range e.Messages {
 		e.runScript(func(r *run) {

@@ -21,7 +21,8 @@ func atEachStep(e *explorer, kind faultKind, script func(r *run, message int)) {
 	}
 }
 
-// injectAtEachStep injects a crash or an error, and then redelivers the unsettled messages.
+// injectAtEachStep runs once for each step of each message. Each run injects a crash or an error
+// at that step, and then redelivers the unsettled messages.
 func injectAtEachStep(e *explorer, kind faultKind) {
 	atEachStep(e, kind, func(r *run, i int) {
 		c := r.startConsumer()
@@ -80,8 +81,9 @@ func (r *run) startStalled(i int, loseLease bool) *delivery {
 	return d
 }
 
-// duringStall runs work while d is stalled, and returns when both have ended. The stall
-// ends early if work needs a sync.Mutex that d holds, because virtual time would stop.
+// duringStall runs work while d's handler is stalled, and returns when both have ended. If work
+// blocks on a sync.Mutex, the stall ends early. The handler may hold that mutex, and virtual
+// time can't pass while a goroutine waits for it.
 func (r *run) duringStall(d *delivery, work func()) {
 	done := make(chan struct{})
 	go func() {
@@ -138,7 +140,7 @@ func concurrent(e *explorer) {
 	first := e.Messages[0].Key
 	switch {
 	case e.Workers == 0 && !e.sawWrapper:
-		// The test doesn't state that its handler is safe for concurrent use.
+		// Nothing in the test shows that the handler is meant to be called concurrently.
 		e.reportGap(gapNoWorkers)
 		return
 	case !slices.ContainsFunc(e.Messages[1:], func(m broker.Message) bool { return !sameKey(first, m.Key) }):
@@ -154,7 +156,7 @@ func concurrent(e *explorer) {
 
 	e.workers = workers
 	if clean(e); e.last == nil || !e.last.overlapped {
-		return // the handler never waits, so the other runs would repeat the sequential ones
+		return // the handler never blocks, so deliveries can't overlap and further runs add nothing
 	}
 	for _, s := range e.passed {
 		switch s.name {

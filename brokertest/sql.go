@@ -13,9 +13,9 @@ import (
 // commit, as they do for [Dependency.Call]. It fails the test on an error, and closes the pool
 // when the test ends. t is the argument of [Test.Setup].
 //
-// An injected failure or a crash breaks the connection, so its transaction is rolled back
-// and its session locks are released. An in-memory SQLite database is refused, because it
-// would end with its connection. In virtual time, SQLite's busy timeout is set to zero.
+// An injected failure or a crash breaks the connection, so its transaction is rolled back and
+// its session locks are released. OpenDB refuses an in-memory SQLite database, because its data
+// would be lost with the connection. In virtual time, SQLite's busy timeout is set to zero.
 //
 // On SQLite and MySQL, a lock timeout fails one statement but leaves its transaction open. With
 // those drivers, additional runs inject that kind of failure too.
@@ -228,7 +228,7 @@ func (c *conn) IsValid() bool {
 type transaction struct {
 	inner     driver.Tx
 	conn      *conn
-	owner     *consumer // nil if no fault applies
+	owner     *consumer // the consumer that began the transaction; nil if faults are not injected
 	cancelled <-chan struct{}
 	rows      int64 // the rows that the transaction has changed so far
 }

@@ -12,10 +12,11 @@ type Bench = bench.Bench
 // History is the list of events that a probe has recorded.
 type History = bench.History
 
-// Need is a set of abilities that a probe requires of an [Instance].
+// Need is a set of features, such as restarting the broker, that a probe requires of an
+// [Instance].
 type Need = bench.Need
 
-// The needs of probes.
+// The values of [Need]. Each comment names what the probe requires.
 const (
 	NeedFault   = bench.NeedFault   // Instance.Inject
 	NeedCut     = bench.NeedCut     // Instance.Inject or Instance.Cut

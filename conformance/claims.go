@@ -40,8 +40,9 @@ func Lookup(id boundary.Claim) (Claim, bool) {
 	return Claim{}, false
 }
 
-// optional reports whether the claim was added after the first release. Such a claim is
-// skipped for an adapter that does not declare it, so that an upgrade breaks no tests.
+// optional reports whether an adapter may leave the claim undeclared. That is true of claims
+// that were added after the first release, so that an upgrade doesn't break an adapter's tests.
+// An undeclared optional claim is skipped.
 func (c Claim) optional() bool {
 	switch c.ID {
 	case boundary.PublishRecreatedTopic, boundary.DeliverOrderClose, boundary.DeliverDeadLetterLargest:

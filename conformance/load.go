@@ -12,23 +12,26 @@ import (
 const (
 	// sampleEvery is the interval between measurements of the scheduling delay.
 	sampleEvery = 10 * time.Millisecond
-	// calmDelay is the scheduling delay up to which another probe may start.
+	// calmDelay is the largest scheduling delay at which the process counts as idle enough to
+	// start an additional probe.
 	calmDelay = 10 * time.Millisecond
-	// stallDelay is the scheduling delay from which a probe's timing can't be trusted. A
-	// request waits for the scheduler about ten times on its way to an emulator and back.
+	// stallDelay is the scheduling delay at which the process counts as starved of CPU, so that
+	// a probe's timing can't be trusted. A round trip to an emulator incurs the scheduling delay
+	// about ten times.
 	stallDelay = 100 * time.Millisecond
 )
 
-// TooBusy begins the reason of a finding that Options.ExcuseOverload has excused.
+// TooBusy is the prefix of a finding's reason if [Options.ExcuseOverload] has attributed an
+// unexpected answer to CPU starvation.
 const TooBusy = "the machine is too busy"
 
-// load keeps a run from starving its own probes. Probes measure real time, and embedded
-// brokers share this process with them, so too many at once would make a correct broker
-// look late. A nil load admits every probe and sees no stalls.
+// load limits the number of concurrent probes according to the CPU load. Probes measure real
+// time, and embedded brokers run in the same process, so too many probes at once would make a
+// correct broker look late. A nil *load admits every probe and reports no stalls.
 type load struct {
-	minimum chan struct{} // slots for the probes that run however busy the machine is
-	calm    chan struct{} // admits one more probe after each short delay
-	heavy   chan struct{} // slots for the probes that keep a CPU busy
+	minimum chan struct{} // semaphore for the probes that may run however busy the machine is
+	calm    chan struct{} // admits one additional probe whenever the measured delay is at most calmDelay
+	heavy   chan struct{} // semaphore for the probes that keep a CPU busy
 
 	mu        sync.Mutex
 	lastStall time.Time
@@ -42,7 +45,7 @@ func newLoad(cpus int) *load {
 func (l *load) watch(ctx context.Context) {
 	var recent time.Duration // the largest delay so far, with exponential decay
 	for start := time.Now(); sleep.For(ctx, sampleEvery); start = time.Now() {
-		runtime.Gosched() // measure the run queue's delay, which timers skip but network events don't
+		runtime.Gosched() // a timer skips the run queue, so yield to include the delay that network events see
 		delay := time.Since(start) - sampleEvery
 		recent = max(delay, recent*3/4)
 		l.record(delay, recent)

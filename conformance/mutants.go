@@ -33,8 +33,8 @@ func AllMutants() []Mutant { return mutants.AllMutants() }
 type Trial struct {
 	Mutant
 	Target string
-	// Declared is the unbroken adapter's answer, Observed the mutant's, and Reason the
-	// evidence.
+	// Declared is the answer of the unmodified adapter, and Observed is the answer of the
+	// mutant. Reason is the evidence for Observed.
 	Declared, Observed, Reason string
 	Killed                     bool // the suite detected the mutant
 	// Err is set if the trial is undecided, because the unbroken adapter differs from its
@@ -43,11 +43,11 @@ type Trial struct {
 	Seconds float64
 }
 
-// RunMutants applies each of ms to t's adapter and tests the claim that must detect it.
-// It tests the unbroken adapter first. tell, if not nil, is called with each result, one
-// at a time.
+// RunMutants checks that the suite detects each mutant in ms. It first tests t's unmodified
+// adapter. It then applies each mutant, and tests the claim that the mutant violates. If tell is
+// not nil, it is called with each result. Those calls don't overlap.
 //
-// The trials are in the order of ms, without those that ctx interrupted. RunMutants uses
+// The trials are in the order of ms. Trials that ctx interrupted are left out. RunMutants uses
 // only Seed, Timeout and Parallel from o. It returns an error only for invalid options.
 func RunMutants(ctx context.Context, t Target, ms []Mutant, o Options, tell func(Trial)) ([]Trial, error) {
 	if len(ms) == 0 {
@@ -99,7 +99,7 @@ func RunMutants(ctx context.Context, t Target, ms []Mutant, o Options, tell func
 	return out, nil
 }
 
-// runTrial tests one mutant. itself has the findings of the unbroken adapter.
+// runTrial tests one mutant. baseline has the findings of the unmodified adapter.
 func runTrial(ctx context.Context, m Mutant, t Target, itself *report.Target, o Options) Trial {
 	start := time.Now()
 	trial := Trial{Mutant: m, Target: t.Name}

@@ -15,27 +15,31 @@ import (
 
 // Options configure a run. The zero value tests every claim.
 type Options struct {
-	// Claims are path.Match patterns of claim IDs; empty for all.
+	// Claims selects the claims to test, by path.Match patterns of their IDs. Empty means all.
 	Claims []string
 	// Seed makes the random choices repeatable. 0 picks a new seed, which the report shows.
 	Seed uint64
-	// Timeout bounds each probe. Default 60 s.
+	// Timeout is the time limit of each probe. The default is 60 s.
 	Timeout time.Duration
-	// Parallel is how many probes run at once on each server. Default 8, because probes
-	// mostly wait.
+	// Parallel is the number of probes that run at once on each server. The default is 8,
+	// because probes mostly wait.
 	Parallel int
-	// Servers is how many servers are tested at once. Default all.
+	// Servers is the number of servers that are tested at once. The default is all of them.
 	Servers int
-	// ExcuseOverload makes an unexpected answer a failed probe, with the reason [TooBusy], if
-	// the process was starved of CPU in both of its runs. A loss or a duplicate is never
-	// excused. Nor is a probe that shares a broker restart with others, because it runs only once.
+	// ExcuseOverload keeps CPU starvation from being blamed on the broker. A probe that gives an
+	// unexpected answer while the process is starved runs again. If the same happens in the
+	// second run, the verdict is report.Failed, with a reason that starts with [TooBusy].
+	//
+	// A loss or a duplicate is never excused. Nor is a probe that shares a broker restart with
+	// other probes, because it runs only once.
 	ExcuseOverload bool
 	// Progress is called with each finding. Calls don't overlap.
 	Progress func(target string, f report.Finding, done, of int)
-	// Toolkit and Command are copied into the report.
+	// Toolkit is the version of Onceline, and Command is the command line. Both are only copied
+	// into the report.
 	Toolkit, Command string
 
-	mutant  *Mutant        // breaks the adapter; nil for none
+	mutant  *Mutant        // the bug to inject into the adapter; nil for none
 	barrier *bench.Barrier // shared by probes that restart or kill the broker together
 	commits *sync.RWMutex  // shared by the probes of one server
 	load    *load          // shared by all probes of the run
@@ -78,7 +82,7 @@ func (o Options) catalogue() []report.Claim {
 
 func (o Options) wants(id boundary.Claim) bool {
 	return len(o.Claims) == 0 || slices.ContainsFunc(o.Claims, func(glob string) bool {
-		ok, _ := path.Match(glob, string(id)) // probes has validated the pattern
+		ok, _ := path.Match(glob, string(id)) // Options.probes has already validated the pattern
 		return ok
 	})
 }

@@ -18,8 +18,9 @@ import (
 	"github.com/onceline/onceline/conformance/report"
 )
 
-// evidenceForClaim returns the part of a probe's evidence that is about one claim. It leaves out
-// the events of other kinds of store.
+// evidenceForClaim returns the part of a probe's evidence that concerns claim id. One probe can
+// test several kinds of dedup store, so the events of the kinds that the claim isn't about are
+// removed.
 func evidenceForClaim(id boundary.Claim, e report.Evidence) report.Evidence {
 	own := ""
 	for _, kind := range StoreKinds() {
@@ -128,9 +129,10 @@ func startTarget(ctx context.Context, t *Target) (*Instance, error) {
 	return i, err
 }
 
-// runProbe runs a probe and returns a finding for each of its claims. It runs the probe a
-// second time if the machine may have caused an unexpected result: a message was only
-// late, or the process stalled meanwhile. The evidence then has both results.
+// runProbe runs a probe and returns a finding for each of its claims. If a busy machine may have
+// caused an unexpected result, the probe runs a second time, and the evidence has both results.
+// That is the case if a message was merely late, or if the process was starved of CPU during the
+// first run.
 func runProbe(ctx context.Context, t *Target, shared *Instance, p Probe, o Options) []report.Finding {
 	start := time.Now()
 	first := runOnce(ctx, t, shared, p, o)
@@ -154,8 +156,9 @@ func runProbe(ctx context.Context, t *Target, shared *Instance, p Probe, o Optio
 	return result
 }
 
-// mergeSecondRun returns the findings of a probe's second run, with a note about the first. If the
-// second run left a claim unanswered that the first one answered, it returns the first.
+// mergeSecondRun returns the findings of a probe's second run, each with a note about the first
+// run. If the second run failed to answer a claim that the first run answered, it returns the
+// findings of the first run instead.
 func mergeSecondRun(first, second []report.Finding) []report.Finding {
 	for i, f := range first {
 		s := &second[i]
@@ -172,9 +175,9 @@ func mergeSecondRun(first, second []report.Finding) []report.Finding {
 var lossesAndDuplicates = []boundary.Answer{boundary.Lost, boundary.Twice, boundary.Duplicates,
 	"batch-lost", "lost-in-silence", "lost-unforeseen", "dropped", "claimed-stored", "in-part", "stored-again", "both-stored"}
 
-// timingMayExplain reports whether there are unexpected findings, and none of them is a
-// loss or a duplicate, which a busy machine cannot excuse. For a mutant, the expected
-// answer is the mutant's.
+// timingMayExplain reports whether a busy machine could explain the findings: at least one is
+// unexpected, and none of the unexpected ones is a loss or a duplicate. If m is not nil, every
+// answer other than m.Answer is unexpected.
 func timingMayExplain(fs []report.Finding, m *Mutant) (unexpected bool) {
 	for _, f := range fs {
 		a := boundary.Answer(f.Observed)
@@ -191,8 +194,8 @@ func timingMayExplain(fs []report.Finding, m *Mutant) (unexpected bool) {
 	return unexpected
 }
 
-// onlyLate reports whether at least one answer is later than declared, and no other
-// finding fails.
+// onlyLate reports whether the only failures in fs are answers that mean "later than declared".
+// It returns false if nothing fails.
 func onlyLate(fs []report.Finding) (late bool) {
 	for _, f := range fs {
 		switch a := boundary.Answer(f.Observed); {
@@ -240,8 +243,9 @@ func findings(ctx context.Context, t *Target, p Probe, o Options, found map[boun
 	return fs
 }
 
-// skipUndeclared turns the finding of an optional claim that the adapter does not
-// declare into a skip that says what to declare.
+// skipUndeclared marks f as skipped. f is the finding of an optional claim that the adapter does
+// not declare. If the probe observed an answer, the reason shows the line to add to the
+// boundary.
 func skipUndeclared(f *report.Finding) {
 	switch {
 	case f.Observed != "":

@@ -13,8 +13,8 @@ import (
 	"github.com/onceline/onceline/conformance/report"
 )
 
-// byServer groups the indexes of targets by their shared server. Groups with a Long
-// target come first, so that they don't end up running alone after the others.
+// byServer returns the indexes of the targets, grouped by the server that they share. Groups
+// that have a target with Long set come first, which shortens the whole run.
 func byServer(targets []Target) (servers [][]int) {
 	at := map[string]int{}
 	for i, t := range targets {
@@ -47,9 +47,9 @@ type targetRun struct {
 	out report.Target
 }
 
-// runServer tests the targets of one server in three phases. Probes that don't disturb
-// the server run first, concurrently. Disturbing probes then run one at a time. Last come
-// the probes that can share one disturbance, such as a restart.
+// runServer tests the targets of one server in three phases. First, the probes that don't affect
+// other probes run concurrently. Second, disruptive probes run one at a time. Third, the probes
+// that only need a restart or a kill run together and share it.
 func runServer(ctx context.Context, ts []*Target, probes []Probe, o Options) []report.Target {
 	o.commits = new(sync.RWMutex)
 	courses := make([]*targetRun, len(ts))
@@ -100,7 +100,8 @@ func runServer(ctx context.Context, ts []*Target, probes []Probe, o Options) []r
 	return found
 }
 
-// startTargetRun starts a target. If that fails, the result records the reason.
+// startTargetRun starts a target. If the target fails to start, the returned targetRun has no
+// instance, and its report has the reason.
 func startTargetRun(ctx context.Context, t *Target, probes []Probe, o Options) *targetRun {
 	c := &targetRun{target: t, opts: o, out: report.Target{Name: t.Name, Broker: t.Broker, Kind: cmp.Or(t.Kind, report.KindEmulator), Real: t.Real,
 		Like: t.Like, Of: t.Boundary.Of, WindowSeconds: report.DefaultWindow(t.Boundary).Seconds(), Versions: map[string]string{}}}

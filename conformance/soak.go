@@ -32,8 +32,8 @@ const (
 // the history with [CheckSoak]. Publishers retry with the same ID until a receipt is OK.
 // Publishers and receivers that keep failing are reopened.
 //
-// Soak returns within o.Limit, or soon after ctx ends, and reports what it could not
-// decide. It abandons adapter calls that ignore their context after 30 seconds.
+// Soak returns within o.Limit, or soon after ctx ends. The result lists the checks that were
+// inconclusive. If an adapter call ignores its context, Soak abandons it after 30 seconds.
 func Soak(ctx context.Context, t Target, i *Instance, d Disturbance, o SoakOptions) report.Soak {
 	return soak.Soak(ctx, t, i, d, o)
 }
@@ -44,8 +44,9 @@ func Soaks(ctx context.Context, clusters []Cluster, o SoakOptions) []report.Soak
 	return soak.Soaks(ctx, clusters, o)
 }
 
-// SelectClusters returns the clusters with only those targets whose name or broker matches
-// a glob. Without globs it returns all. A malformed glob gives [path.ErrBadPattern].
+// SelectClusters filters the targets of the clusters. It keeps a target if its name or its
+// broker matches one of the globs. Without globs it returns all clusters. For a malformed glob
+// it returns [path.ErrBadPattern].
 func SelectClusters(clusters []Cluster, globs []string) ([]Cluster, error) {
 	return soak.SelectClusters(clusters, globs)
 }

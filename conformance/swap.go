@@ -39,8 +39,8 @@ func Declared(name string, b boundary.Boundary) Guarantees {
 	return g
 }
 
-// Observed returns the guarantees that a target showed in a report. It leaves out claims
-// that were not answered, unless they are not applicable.
+// Observed returns the guarantees that were observed for a target in a report. Unanswered claims
+// are left out. A claim that doesn't apply has the answer NotApplicable.
 func Observed(t *report.Target) Guarantees {
 	g := Guarantees{Name: t.Name, Of: observedOf(t), Answers: map[boundary.Claim]Guarantee{}}
 	for _, f := range t.Findings {
@@ -58,8 +58,8 @@ func Observed(t *report.Target) Guarantees {
 	return g
 }
 
-// note returns the note for an observed answer. That is the boundary's note if the answer
-// is as declared, and otherwise the reason of a matching deviation.
+// note returns the note for an observed answer. If the answer is as declared, the note comes
+// from the boundary. Otherwise it is the reason of the matching deviation, or "".
 func note(t *report.Target, f *report.Finding) string {
 	if f.Observed == f.Declared || f.Observed == "" {
 		return f.Note
@@ -96,7 +96,7 @@ const (
 	// Other means that the two answers can't be ranked, because the claim is not applicable
 	// to one target.
 	Other Direction = "other"
-	// Untold means that one of the two targets has no answer.
+	// Untold means that the change is unknown, because one of the two targets has no answer.
 	Untold Direction = "untold"
 )
 

@@ -95,9 +95,10 @@ var (
 // StoreKinds returns the kinds of store that have claims.
 func StoreKinds() []string { return target.StoreKinds() }
 
-// RunIfWorker turns this process into a consumer if a probe started it as one, and then
-// does not return. Call it first in main or TestMain, so that the suite can kill and
-// freeze real processes. Without it, a crash is simulated by abandoning a consumer.
+// RunIfWorker lets the suite start this program as a child process that it can kill and freeze.
+// Call it first in main or TestMain. In such a child, it runs a consumer and does not return.
+// Otherwise it returns at once. Without it, the suite simulates a crash by abandoning a
+// consumer.
 //
 // Pass the stores of your targets. A worker process opens them itself, so killing it
 // leaves them in the same state as a real crash.

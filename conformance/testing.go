@@ -85,9 +85,9 @@ func formatEvidence(f report.Finding) string {
 	return s.String()
 }
 
-// Undeclared validates a boundary. It returns the claims that have no entry, and a
-// description of each invalid entry. Claims added after the first release are never
-// missing.
+// Undeclared validates a boundary. missing lists the claims that have no entry, and wrong
+// describes each invalid entry. Claims that were added after the first release are optional, and
+// are not listed as missing.
 func Undeclared(b boundary.Boundary) (missing []boundary.Claim, wrong []string) {
 	for _, c := range catalogue {
 		e, ok := b.Entries[c.ID]

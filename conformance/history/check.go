@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// Check returns the anomalies that a history proves. If fields are missing or the history
-// is not drained, it checks for fewer kinds, and notes that in the result. h should pass
+// Check returns the anomalies that a history proves. If optional fields are missing or the
+// history is not drained, some checks are skipped, which the result notes. h should pass
 // [History.Valid].
 func Check(h History) Result {
 	c := newChecker()
@@ -31,8 +31,8 @@ func Check(h History) Result {
 	return c.finish(false)
 }
 
-// checker works in three steps: count for every event, checkID for every ID in any
-// order, and finish.
+// checker finds the anomalies in a history. Call count for every event, then checkID for every
+// message ID in any order, and then finish.
 type checker struct {
 	drained            bool
 	result             Result
@@ -40,8 +40,8 @@ type checker struct {
 	skipped            map[string]int // events with an ID and an unchecked kind, by kind
 	keys               map[string][]*keyed
 
-	events []Event // of the current ID
-	places []int   // the index of each in the history
+	events []Event // the events of the ID that is being checked
+	places []int   // for each element of events, its index in the history
 }
 
 // track holds the events of one message, as indexes into checker.events.
@@ -52,7 +52,8 @@ type track struct {
 
 func newChecker() *checker { return &checker{skipped: map[string]int{}, keys: map[string][]*keyed{}} }
 
-// count adds an event to the totals and reports whether the checks read it.
+// count adds an event to the totals. It reports whether the event is of a kind that the checks
+// use.
 func (c *checker) count(e *Event) bool {
 	switch e.Kind {
 	case Publish:
@@ -70,7 +71,7 @@ func (c *checker) count(e *Event) bool {
 	return checked(e.Kind)
 }
 
-// checkID checks c.events.
+// checkID runs the checks on c.events, which holds all events of one message ID.
 func (c *checker) checkID() {
 	var copies []*track
 	byCopy := map[string]*track{}
@@ -108,7 +109,8 @@ func (c *checker) checkID() {
 	c.checkEffects(copies)
 }
 
-// lookalike matches the inflections and usual synonyms of the checked kinds.
+// lookalike matches event kinds that are inflections or common synonyms of the checked kinds,
+// such as "published" and "ack".
 var lookalike = regexp.MustCompile(`(?i)publi|receip|deliv|settl|outcom|effect|appl(y|ied)|receiv|consum(e|ed)$|produc(e|ed)$|^(pub|sen[dt]|n?ack(ed)?)$`)
 
 // resembles reports whether an unknown kind was probably meant to be a checked one.

@@ -11,7 +11,7 @@ type History struct {
 	// Schema is [Schema].
 	Schema int `json:"schema"`
 	// Drained is true if the consumers ran until nothing was left to deliver. Losses are
-	// reported only then.
+	// reported only for a drained history.
 	Drained bool `json:"drained"`
 	// Events are sorted by At. Events with equal times happened in the order given.
 	Events []Event `json:"events"`
@@ -30,7 +30,7 @@ const (
 	Clock    Actor = "clock"
 )
 
-// The kinds of event that the checks read. Other kinds are skipped.
+// The values of Event.Kind that the checks use. Events of other kinds are skipped.
 const (
 	Publish  = "publish"  // an attempt to publish begins
 	Receipt  = "receipt"  // the broker responds to a publish
@@ -40,8 +40,9 @@ const (
 	Effect   = "effect"   // an effect is committed
 )
 
-// Event is one entry of a history. The fields from Copy onwards are optional, and each
-// applies to certain kinds of event. Leaving one out can hide an anomaly.
+// Event is one entry of a history. The fields from Copy onwards are optional, and each applies
+// only to certain kinds of event. If such a field is missing, the checks may overlook an
+// anomaly.
 type Event struct {
 	// At is the time in seconds since the history began.
 	At float64 `json:"at"`
@@ -61,9 +62,11 @@ type Event struct {
 	Key string `json:"key,omitempty"`
 	// Verdict is the result in a receipt: Stored, Duplicate, Accepted, Refused or Unknown.
 	Verdict string `json:"verdict,omitempty"`
-	// Holder names the consumer of a delivery, settle, outcome or effect, or the producer
-	// of a publish. One producer's messages with the same key are expected in the order of
-	// their publish events.
+	// Holder names the client. In a publish event it is the producer. In a delivery, settle,
+	// outcome or effect it is the consumer.
+	//
+	// If one producer publishes several messages with the same key, the checks expect them to be
+	// delivered in the order of their publish events.
 	Holder string `json:"holder,omitempty"`
 	// Position is the message's location in the broker, in any format. It distinguishes a
 	// second stored copy from a redelivery. It applies to delivery, settle and outcome
@@ -72,9 +75,9 @@ type Event struct {
 	// Attempt is the broker's delivery count, starting at 1. It applies to delivery, settle
 	// and outcome events.
 	Attempt int `json:"attempt,omitempty"`
-	// Asked is when the receive call that returned a delivery began. If that call was
-	// already waiting before an ack's outcome, a delivery soon after the outcome may have
-	// been sent before it, and is not an anomaly.
+	// Asked is the time, in seconds like At, at which the receive call that returned a delivery
+	// began. It prevents a false anomaly: if the call began before an ack was confirmed, a
+	// delivery shortly after the confirmation may have left the broker before the ack arrived.
 	Asked float64 `json:"asked,omitempty"`
 	// Action is the action of a settle or outcome: Ack, Nack, Extend or DeadLetter.
 	Action string `json:"action,omitempty"`
@@ -87,7 +90,7 @@ func (e *Event) promised() bool {
 	return e.Verdict == "Stored" || e.Verdict == "Duplicate" || e.Verdict == "Accepted"
 }
 
-// message identifies a message by its ID and deliberate copy.
+// message identifies a message by Event.ID and Event.Copy.
 type message struct{ id, copy string }
 
 var checkedKinds = []string{Publish, Receipt, Delivery, Settle, Outcome, Effect}

@@ -6,13 +6,13 @@ import (
 	"sort"
 )
 
-// keyed summarises a stored message with an ordering key, for the order check. The
-// integers are indexes into the history.
+// keyed holds what the order check needs to know about a stored message that has an ordering
+// key. The int fields are indexes of events in the history.
 type keyed struct {
 	message
 	holder      string // the producer, if the message took a single attempt
-	published   int    // the first attempt
-	stored      int    // the first receipt that confirms it
+	published   int    // the first publish attempt
+	stored      int    // the first receipt that confirms the message
 	delivered   int    // the first delivery, or -1
 	deliveredAt float64
 	reported    bool
@@ -36,9 +36,9 @@ func (c *checker) saveForOrder(t *track) {
 	c.keys[first.Key] = append(c.keys[first.Key], m)
 }
 
-// checkOrder compares each key's first deliveries with the order of its publishes. A message
-// precedes another if it was stored before the other's first attempt began, or if one
-// producer published both in that order, each in a single attempt.
+// checkOrder checks that the messages of each key were first delivered in publishing order.
+// Message A precedes message B if A was confirmed before B's first attempt began. A also
+// precedes B if one producer published A and then B, each in a single attempt.
 func (c *checker) checkOrder() {
 	for _, ms := range c.keys {
 		if len(ms) < 2 {
@@ -58,8 +58,9 @@ func (c *checker) checkOrder() {
 	}
 }
 
-// checkOrderBy checks messages that are sorted by their first attempt. A message m must be
-// delivered before every message whose first attempt comes after the event end(m).
+// checkOrderBy reports each message m in ms that was overtaken by a later message. A message is
+// later than m if its first publish attempt comes after the event with index end(m). ms must be
+// sorted by first attempt.
 func (c *checker) checkOrderBy(ms []*keyed, end func(*keyed) int) {
 	earliest := make([]*keyed, len(ms)+1) // the first of ms[i:] to be delivered
 	for i, m := range slices.Backward(ms) {

@@ -34,8 +34,8 @@ func (c *checker) checkLoss(t *track) {
 	}
 }
 
-// checkDuplicates checks whether a message was stored twice, or delivered again without being
-// released.
+// checkDuplicates reports a message that was stored twice, or that was redelivered although no
+// consumer had released it.
 func (c *checker) checkDuplicates(t *track) {
 	positions := map[string]int{}
 	for _, i := range t.deliveries {
@@ -53,8 +53,9 @@ func (c *checker) checkDuplicates(t *track) {
 		}
 		c.addAnomaly(StoredTwice, t, where, "delivered from %d positions, at %s", len(positions), c.times(where))
 	}
-	// A nack or a late ack releases a delivery. So do a crash and an expired lease, which
-	// the history may not record: a delivery with a higher attempt is a redelivery.
+	// A redelivery is expected after a nack or after a settle that failed with LeaseLost. It is
+	// also expected after a crash or an expired lease, which the history may not record. So a
+	// delivery whose attempt number is above 1 is never reported.
 	given := 0
 	for _, i := range t.outcomes {
 		if e := &c.events[i]; e.Action == "Nack" || e.State == "LeaseLost" {
@@ -72,7 +73,8 @@ func (c *checker) checkDuplicates(t *track) {
 	}
 }
 
-// checkFirstReceipt checks whether the first publish attempt got a Duplicate receipt.
+// checkFirstReceipt reports a message whose first publish attempt got the verdict Duplicate,
+// although the broker can't have had an earlier copy.
 func (c *checker) checkFirstReceipt(t *track) {
 	for _, i := range t.receipts {
 		if c.events[i].Verdict != "Duplicate" {
@@ -87,6 +89,6 @@ func (c *checker) checkFirstReceipt(t *track) {
 		if before == 1 {
 			c.addAnomaly(NoFirst, t, append(t.publishes[:1:1], i), "the first attempt's receipt says Duplicate at %s", c.at(i))
 		}
-		break // later duplicates have an original
+		break // only the first Duplicate receipt can lack an earlier copy
 	}
 }

@@ -21,30 +21,31 @@ const MaxBytes = 1 << 30
 
 // Options configures how [CheckReader] reads a history.
 type Options struct {
-	// Drained sets [History.Drained], whatever the file says.
+	// Drained treats the history as drained ([History.Drained]), even if the file doesn't mark
+	// it so.
 	Drained bool
 	// ExtraFields ignores unknown fields, and objects with neither a kind nor an ID, as
 	// in an application's log. By default they are errors, because a misspelt field
 	// would weaken the checks unnoticed.
 	ExtraFields bool
-	// AllowSkipped accepts events whose kind only resembles one that is checked.
-	// By default they make the result inconclusive.
+	// AllowSkipped ignores events whose kind looks like a misspelling or synonym of a checked
+	// kind, such as "published". By default such events make the result inconclusive.
 	AllowSkipped bool
 	// Encoding names the encoding of a file without a byte order mark, such as
 	// "windows-1252". "" means UTF-8 or UTF-16.
 	Encoding string
-	// TimeUnit is the unit of numeric times: "s", "ms", "us" or "ns". If it is "", the
-	// size of the first time decides.
+	// TimeUnit is the unit of numeric times: "s", "ms", "us" or "ns". If it is "", the unit is
+	// guessed from the magnitude of the first time.
 	TimeUnit string
 	// DateOrder is "dmy" or "mdy", for dates such as 01/02/2026.
 	DateOrder string
-	// Zone is the zone of dates that have none. Nil means UTC.
+	// Zone is the time zone for dates that don't specify one. Nil means UTC.
 	Zone *time.Location
 }
 
-// Read loads a history from JSON: a [History] object, an array of events, or one event
-// per line. The history is drained if the object or the argument says so. Unknown
-// fields, verdicts, actions and states are errors that wrap [ErrFormat].
+// Read loads a history from JSON: a [History] object, an array of events, or one event per line.
+// The history is drained if drained is true or the object has "drained": true. Unknown fields,
+// verdicts, actions and states are errors that wrap [ErrFormat].
 func Read(r io.Reader, drained bool) (History, error) {
 	text, err := input.Decode(r, "")
 	if err != nil {
@@ -66,7 +67,8 @@ func Read(r io.Reader, drained bool) (History, error) {
 	return h, nil
 }
 
-// formatError wraps problems with the content in ErrFormat.
+// formatError wraps err in ErrFormat if the input's content caused it. Other errors, such as
+// those of I/O, only get a prefix.
 func formatError(err error) error {
 	if bad := (*input.Error)(nil); errors.As(err, &bad) {
 		return fmt.Errorf("%w: %w", ErrFormat, err)
@@ -79,7 +81,7 @@ type decoder struct {
 	Options
 	times  input.Times
 	origin *time.Time // the first time, if times are dates
-	unit   string     // of the times, if they are numbers
+	unit   string     // the unit of the times, if they are numbers
 }
 
 // each calls use for every event, after validating it.
@@ -206,7 +208,7 @@ func (d *decoder) event(o input.Object, e *Event) error {
 			return unknownField(m.Name)
 		}
 		if name != m.Name && &o.Get(name)[0] != &m.Value[0] {
-			continue // another member is a better match
+			continue // the object has this field in several spellings, and another one takes precedence
 		}
 		var err error
 		if *into, err = m.Value.Text(); err != nil {
@@ -243,7 +245,8 @@ func (d *decoder) event(o input.Object, e *Event) error {
 	return nil
 }
 
-// seconds converts a time. Dates count from the first event.
+// seconds parses a number or a date, and returns it in seconds. For a date, that is the time
+// since the first event.
 func (d *decoder) seconds(s string) (float64, error) {
 	n, numeric := input.Number(s)
 	switch {
@@ -271,7 +274,8 @@ func (d *decoder) seconds(s string) (float64, error) {
 	return t.Sub(*d.origin).Seconds(), nil
 }
 
-// notes describe how the times were read, unless they are plain seconds.
+// notes describes how the times were interpreted, such as a guessed unit. It returns nothing for
+// plain seconds.
 func (d *decoder) notes() []string {
 	notes := d.times.Guesses()
 	if d.origin != nil {

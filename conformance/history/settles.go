@@ -1,7 +1,8 @@
 package history
 
-// overlap is a grace period, in seconds, after an ack's outcome. A delivery within it, to
-// a call that was already waiting, may have left the broker before the ack arrived.
+// overlap is a grace period, in seconds, after an ack is confirmed. If a receive call was
+// already waiting, a delivery within this period may have left the broker before the ack
+// arrived. It is not reported as a redelivery.
 const overlap = 1.0
 
 // sameCopy reports whether two events may concern the same stored copy of a message.
@@ -27,7 +28,7 @@ func (c *checker) checkConfirmedAck(t *track) {
 			e := &c.events[d]
 			asked := e.Asked
 			if asked == 0 {
-				asked = e.At - overlap // not recorded
+				asked = e.At - overlap // the start of the receive call was not recorded
 			}
 			if d < i || !sameCopy(out, e) || asked < out.At && e.At < out.At+overlap || c.maybeSecondCopy(t, out, e) {
 				continue
@@ -38,9 +39,10 @@ func (c *checker) checkConfirmedAck(t *track) {
 	}
 }
 
-// maybeSecondCopy reports whether delivery e may be a second stored copy of the acked message.
-// That is possible if a position is missing, e is a first attempt, and the message was
-// published more than once.
+// maybeSecondCopy reports whether delivery e may be a second stored copy, and not a redelivery,
+// of the message whose ack has the outcome out. That requires all of the following: one of the
+// two events has no position, e is a first attempt, and the message was published more than
+// once.
 func (c *checker) maybeSecondCopy(t *track, out, e *Event) bool {
 	return (out.Position == "" || e.Position == "") && e.Attempt == 1 && len(t.publishes) > 1
 }
@@ -106,7 +108,8 @@ func (c *checker) checkStaleAck(t *track) {
 	}
 }
 
-// settledBefore reports whether the holder of delivery d had settled it before event end.
+// settledBefore reports whether the consumer of delivery e, whose index is d, settled the
+// message between that delivery and the event with index end. An Extend doesn't count.
 func (c *checker) settledBefore(t *track, e *Event, d, end int) bool {
 	for _, s := range t.settles {
 		if x := &c.events[s]; s > d && s < end && x.Holder == e.Holder && x.Action != "Extend" {

@@ -10,9 +10,9 @@ import (
 	"slices"
 )
 
-// CheckReader reads a history in any form that [Read] accepts, and checks it like
-// [Check]. Its memory grows with the number of IDs and anomalies, not with the number of
-// events: the events of a long history go to a temporary file in [os.TempDir].
+// CheckReader reads a history in any form that [Read] accepts, and checks it like [Check]. It
+// writes the events of a long history to a temporary file in [os.TempDir]. Its memory use
+// therefore grows with the number of IDs and anomalies, not with the number of events.
 func CheckReader(r io.Reader, o Options) (Result, error) { return checkReader(r, o, 4<<20) }
 
 func checkReader(r io.Reader, o Options, buffer int) (_ Result, err error) {
@@ -39,14 +39,15 @@ func checkReader(r io.Reader, o Options, buffer int) (_ Result, err error) {
 	return c.finish(o.AllowSkipped), nil
 }
 
-// spool is an append-only log of events. Each record points to the previous record of
-// its ID, so only the last record's location is kept in memory.
+// spool is an append-only log of events that overflows to a temporary file. Each record points
+// to the previous record with the same message ID, so memory holds only the location of each
+// ID's last record.
 type spool struct {
 	limit   int
 	last    map[string]span
 	tail    []byte   // records not yet written
 	file    *os.File // nil until tail first reaches limit
-	linked  bool     // the file still has a name
+	linked  bool     // the file could not be unlinked while open, so close must remove it
 	written int64
 }
 

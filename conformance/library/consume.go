@@ -12,11 +12,12 @@ import (
 )
 
 const (
-	// slowHandlerTime outlasts the lease.
+	// slowHandlerTime is how long a slow handler takes. It is longer than the lease.
 	slowHandlerTime = lease + lease/3
 	// shutdownHandlerTime is how long a handler continues after a shutdown has begun.
 	shutdownHandlerTime = 3 * time.Second
-	// autoAckTime outlasts the usual intervals of automatic commits, such as Kafka's 5 s.
+	// autoAckTime is how long to wait for a library's automatic commits. It is longer than their
+	// usual interval, such as Kafka's 5 s.
 	autoAckTime = 8 * time.Second
 )
 
@@ -32,8 +33,9 @@ var consumeClaims = []claim{
 	{"consume.first-start", "Messages are published before the consumer starts for the first time.", startLate},
 }
 
-// consuming returns an experiment that runs scenario with an idle consumer, which has shown
-// that it handles and acks messages.
+// consuming returns an experiment that starts a consumer and then runs scenario with it. It
+// first checks that the consumer handles and acks messages without any fault, and waits until it
+// is idle.
 func consuming(scenario func(context.Context, *consumer) (finding, error)) func(context.Context, *experiment) (finding, error) {
 	return func(ctx context.Context, x *experiment) (finding, error) {
 		c := &consumer{x: x, producer: &producer{x: x}}
@@ -75,8 +77,10 @@ func shutDownInHandler(result error) func(context.Context, *consumer) (finding, 
 	}
 }
 
-// crashInHandler cuts the consumer off, which is all that a broker sees of a crash. The verdict
-// compares the messages that the broker would redeliver with those that were not handled.
+// crashInHandler simulates a crash during a handler by cutting the consumer's connections, which
+// looks the same to a broker. It then compares the number of unsettled messages in the broker
+// with the number that the handler has not finished. Fewer means a loss, and more means a
+// duplicate.
 func crashInHandler(ctx context.Context, c *consumer) (finding, error) {
 	x := c.x
 	if f, renamed, err := c.checkOwnSubscriptions(ctx); renamed || err != nil {
@@ -127,9 +131,10 @@ func crashInHandler(ctx context.Context, c *consumer) (finding, error) {
 	return f, err
 }
 
-// checkOwnSubscriptions restarts a library that has created subscriptions, and reports whether it
-// then uses new ones. The broker's count after a crash would be for a subscription that no
-// process reads again, so the outcome of the restart decides instead.
+// checkOwnSubscriptions detects a library that creates a new subscription at each start. If the
+// library has created subscriptions, it restarts the consumer, and sets renamed if new ones
+// appear. The caller then uses f, the finding of that restart. The backlog after a crash would
+// prove nothing, because no process would read the old subscription again.
 func (c *consumer) checkOwnSubscriptions(ctx context.Context) (f finding, renamed bool, err error) {
 	before, err := c.x.ownSubscriptions(ctx)
 	if err != nil || len(before) == 0 {
@@ -153,14 +158,15 @@ func loseAck(ctx context.Context, c *consumer) (finding, error) {
 	}
 	fault := localstack.Fault{Op: localstack.Settle, Kind: localstack.LoseRequest, Cut: true}
 	if c.x.library.Broker == localstack.PubSubName {
-		fault.API = "Acknowledge" // clients extend the lease of each message as it arrives
+		fault.API = "Acknowledge" // match only acks, because Pub/Sub clients also extend each lease on arrival
 	}
 	injection, err := c.x.inject(fault)
 	if err != nil {
 		return finding{}, err
 	}
 	h.release(nil)
-	// No marker may be published yet, because the fault could match the marker's ack.
+	// Wait for the fault before judgeHandled publishes a sentinel message, because the fault
+	// could match the sentinel's ack instead.
 	waiting, cancel := context.WithTimeout(ctx, lease)
 	defer cancel()
 	if injection.WaitHit(waiting) != nil {
@@ -190,12 +196,13 @@ func startLate(ctx context.Context, x *experiment) (finding, error) {
 	return c.startAfter(ctx, x.newIDs(3))
 }
 
-// startAfter publishes ids and then starts the consumer. The verdict includes the earlier messages.
+// startAfter publishes ids and then starts the consumer. The finding covers those messages and
+// the ones in earlier, which were published before.
 func (c *consumer) startAfter(ctx context.Context, ids []string, earlier ...string) (finding, error) {
 	if err := c.producer.publish(ctx, ids...); err != nil {
 		return finding{}, err
 	}
-	c.producer.close() // makes an asynchronous library send them
+	c.producer.close() // an asynchronous library may send the messages only on Close
 	c.start(ctx)
 	return c.judgeHandled(ctx, append(earlier, ids...)...)
 }

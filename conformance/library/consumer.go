@@ -15,14 +15,15 @@ import (
 	"github.com/onceline/onceline/internal/sleep"
 )
 
-// markerInterval is the time after which another marker is published. A consumer that starts
-// at the end of a log misses the markers that precede its start.
+// markerInterval is how long awaitIdle waits for a sentinel message before it publishes another
+// one. A consumer that starts at the end of a log misses the sentinels that were published
+// before it started.
 const markerInterval = 5 * time.Second
 
 var errHandler = errors.New("the handler failed, as the experiment requires")
 
-// consumer is a supervised application that subscribes through the library. Its handler
-// succeeds at once, unless a hold applies.
+// consumer simulates an application that subscribes through the library, and is restarted if it
+// exits. Its handler succeeds at once, except for messages that holdMessage has published.
 type consumer struct {
 	x        *experiment
 	producer *producer // publishes the consumer's messages, in the library's own format
@@ -33,8 +34,8 @@ type consumer struct {
 	holds    sync.Map // from a message's ID to its *hold
 }
 
-// hold blocks the handler calls of one message, including those for redeliveries, as a slow
-// dependency would. Calls that begin after the release succeed.
+// hold blocks every handler call for one message, including the calls for redeliveries, until it
+// is released. It simulates a slow dependency. Calls that begin after the release succeed.
 type hold struct {
 	id       string
 	entered  atomic.Bool
@@ -147,8 +148,9 @@ func (c *consumer) close(ctx context.Context) {
 	c.producer.close()
 }
 
-// drain returns when no earlier message can reach the handler any more. It restarts a consumer
-// that has not got there within three leases, because the broker may redeliver only then.
+// drain waits until no message that was published earlier can still reach the handler. If that
+// takes more than three leases, it restarts the consumer once and waits again, because the
+// broker may redeliver only after a restart.
 func (c *consumer) drain(ctx context.Context) error {
 	for restarted := false; ; restarted = true {
 		err := c.awaitIdle(ctx, 3*lease)
@@ -166,9 +168,12 @@ func (c *consumer) drain(ctx context.Context) error {
 	}
 }
 
-// awaitIdle waits until the broker has no unsettled message and the handler has seen a marker
-// that was published after that. The marker flushes the messages that the library has acked
-// early and buffered. The first round makes sure that the library has subscribed.
+// awaitIdle waits until the library has no message left to handle. It runs two rounds. Each
+// publishes a sentinel message, waits until the handler has seen it, and then waits until the
+// broker has no unsettled message.
+//
+// The first round shows that the library has subscribed. The second round's sentinel follows any
+// messages that the library has acked early and still buffers.
 func (c *consumer) awaitIdle(ctx context.Context, within time.Duration) error {
 	waiting, cancel := context.WithTimeout(ctx, within)
 	defer cancel()

@@ -42,7 +42,7 @@ type finding struct {
 	reason  string
 }
 
-// experiment is the environment of one claim: a bench on an emulator of its own.
+// experiment is the environment in which one claim is tested: a bench and a dedicated emulator.
 type experiment struct {
 	*bench.Bench
 	library  Library
@@ -118,8 +118,8 @@ func newExperiment(l Library, e localstack.Managed, name string) *experiment {
 	}
 }
 
-// readerConn is the bench's connection. Its receivers identify the library's messages by their
-// bodies, because each library keeps IDs in its own way.
+// readerConn is the connection through which the bench reads what the library has published. Its
+// receivers take a message's ID from its body, because each library stores IDs in its own way.
 type readerConn struct {
 	broker.Conn
 	entity broker.Entity
@@ -129,7 +129,8 @@ func (c readerConn) OpenReceiver(ctx context.Context, _ string, _ ...broker.Rece
 	return broker.Subscribe(ctx, c.Conn, c.entity, broker.IDFrom(func(m *broker.Message) string { return idIn(m.Body) }))
 }
 
-// A message's body is its ID.
+// idPattern finds a message's ID in its body. The experiments publish the ID as the body, but a
+// library may wrap it in an envelope.
 var idPattern = regexp.MustCompile(`message-\d{4}`)
 
 func idIn(body []byte) string { return string(idPattern.Find(body)) }
@@ -185,10 +186,12 @@ func (x *experiment) ownSubscriptions(ctx context.Context) (names []string, err 
 	return names, err
 }
 
-// backlog returns the broker's count of the messages that the library has yet to settle. It
-// includes the subscriptions that the library has created, such as retry queues. If there are
-// any, the endpoint's subscription is left out until the library has received from it.
-// ok is false if the broker has no count yet.
+// backlog returns the broker's count of the messages that the library has yet to settle. ok is
+// false if the broker has no count yet.
+//
+// The count includes subscriptions that the library has created, such as retry queues. A library
+// that has its own subscriptions may never read the one that the experiment created. That one
+// then counts only once the library has received from it.
 func (x *experiment) backlog(ctx context.Context) (n int, ok bool, err error) {
 	published := x.published.Load()
 	subscriptions, err := x.subscriptions(ctx)
@@ -209,8 +212,9 @@ func (x *experiment) inject(f localstack.Fault) (*localstack.Injection, error) {
 	return i, i.Err()
 }
 
-// requireHit removes a fault, and turns a safe finding into an untested one unless the fault
-// was injected. A lost response counts only if the broker had applied its request.
+// requireHit removes the fault, and returns f. If f is Safe although the fault was never
+// injected, it returns an Untested finding instead. A lost response counts as injected only if
+// the broker had applied the request.
 func (x *experiment) requireHit(i *localstack.Injection, f finding) finding {
 	i.Remove()
 	injected := i.Hits() > 0 && (i.Fault().Kind != localstack.LoseResponse || i.Applied() > 0)
@@ -221,7 +225,8 @@ func (x *experiment) requireHit(i *localstack.Injection, f finding) finding {
 	return f
 }
 
-// judge returns the finding for how often each of ids was stored or handled, as verb says.
+// judge returns MayLose if one of ids has a count of zero, MayDuplicate if one has a count above
+// one, and otherwise Safe. verb is "stored" or "handled", for the reason text.
 func judge(ids []string, counts map[string]int, verb string) finding {
 	var lost, duplicated int
 	for _, id := range ids {

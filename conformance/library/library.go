@@ -1,11 +1,13 @@
 // Package library tests any messaging library, or an in-house wrapper, for lost and duplicated
 // messages.
 //
-// Implement [Client] with the library, and call [Run]. For each claim, Run starts an emulator,
-// creates a topic and a subscription, and drives the client as an application would while it
-// injects a fault. The verdict comes from what Onceline's own adapter reads back, from the
-// handler's calls, and from the broker's count of unsettled messages. A timeout never decides
-// a verdict; it leaves the claim [Untested].
+// Implement [Client] with the library, and call [Run]. For each claim, Run starts an emulator
+// and creates a topic and a subscription. It then uses the client as an application would, and
+// injects a fault.
+//
+// The verdict is based on the messages that Onceline's own adapter reads back, the handler's
+// calls, and the broker's count of unsettled messages. A timeout never decides a verdict; it
+// leaves the claim [Untested].
 //
 // See docs/guides/testing-a-library.md.
 package library
@@ -25,8 +27,8 @@ import (
 	"github.com/onceline/onceline/localstack/memnet"
 )
 
-// Client is one process of an application that uses the library. Run uses a client either to
-// publish or to subscribe, and calls one method at a time.
+// Client wraps the library under test, and represents one process of an application. Run uses a
+// client either to publish or to subscribe, and calls one method at a time.
 type Client interface {
 	// Publish publishes a message. It returns nil if the library reports success. After an
 	// error, Run retries with the same ID. The stored message must contain body unencoded, but
@@ -59,7 +61,7 @@ type Endpoint struct {
 	Subscription string
 }
 
-// Library is a library in one configuration, on one broker.
+// Library describes the library to test, in one configuration and on one broker.
 type Library struct {
 	// Broker is one of localstack.Names.
 	Broker string
@@ -75,7 +77,7 @@ type Library struct {
 	connect func(ctx context.Context, url string) (broker.Conn, error)
 }
 
-// lease is the lease of the subscriptions, which is the default of several brokers. It is long
+// lease is the lease of the subscriptions. 30 s is the default of several brokers, and long
 // enough that a busy machine causes no redelivery.
 const lease = 30 * time.Second
 

@@ -38,8 +38,8 @@ type producer struct {
 	client Client // nil until it is needed
 }
 
-// publish publishes the messages one by one. It retries a failure with the same ID, and
-// replaces the client after every second one.
+// publish publishes the messages one by one. It retries a failed publish with the same ID, and
+// opens a new client after every second failure.
 func (p *producer) publish(ctx context.Context, ids ...string) error {
 	for _, id := range ids {
 		began := time.Now()
@@ -84,8 +84,9 @@ func (p *producer) close() {
 	}
 }
 
-// publishing returns an experiment that runs scenario with a connected producer. It first reads
-// back a message that met no fault, so that a client which doesn't work at all is untested.
+// publishing returns an experiment that runs scenario with a connected producer. It first
+// publishes a message without any fault and reads it back. If that fails, the client doesn't
+// work at all, and the claim is Untested.
 func publishing(scenario func(context.Context, *producer) (finding, error)) func(context.Context, *experiment) (finding, error) {
 	return func(ctx context.Context, x *experiment) (finding, error) {
 		p := &producer{x: x}
@@ -156,8 +157,8 @@ func underFault(fault localstack.Fault) func(context.Context, *producer) (findin
 		if err := p.publish(ctx, id); err != nil {
 			return finding{}, err
 		}
-		p.close()          // a library may send only now
-		injection.Remove() // so that it can't match a publish of the bench
+		p.close()          // an asynchronous library may send the message only on Close
+		injection.Remove() // the fault must not match the sentinel that judgeStored publishes
 		f, err := p.judgeStored(ctx, id)
 		return p.x.requireHit(injection, f), err
 	}

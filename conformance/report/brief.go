@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// BriefLines is the most lines that [Brief] writes.
+// BriefLines is the maximum number of lines that [Brief] writes.
 const BriefLines = 50
 
 // Brief writes r for a terminal in at most [BriefLines] lines: where exactly-once ends,
@@ -23,7 +23,7 @@ func Brief(w io.Writer, r *Report, opts MatrixOptions) error {
 	problems := section(m.problems)
 	totals := section(m.foot)
 
-	const problemLines = 5 // kept for problems however long the summary is
+	const problemLines = 5 // lines reserved for problems, however long the summary is
 	room := BriefLines - len(totals) - 2
 	summary = m.cut(summary, room-min(len(problems), problemLines))
 	problems = m.cut(problems, room-len(summary))
@@ -54,7 +54,8 @@ func (m *matrix) cut(lines []string, n int) []string {
 	return append(lines[:n-1], clip(more, m.width)+"\n")
 }
 
-// problems writes one line for each thing that fails the run, then what was skipped.
+// problems writes one line for each result that fails the run, followed by the targets that were
+// not available.
 func (m *matrix) problems() {
 	add := func(v Verdict, format string, args ...any) {
 		m.line(m.style(verdictStyle[v], v.Symbol()) + " " + clip(oneLine(fmt.Sprintf(format, args...)), m.width-2))

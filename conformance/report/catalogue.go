@@ -1,7 +1,7 @@
 package report
 
-// Claim is a copy of one question from the catalogue at the time of the run. It lets a
-// report be read without the toolkit version that wrote it.
+// Claim is a claim's definition, as it was at the time of the run. It is copied into the report,
+// so that the report can be read without the Onceline version that wrote it.
 type Claim struct {
 	// Claim is the claim's ID, for example "publish.dedup.window".
 	Claim string `json:"claim"`
@@ -27,8 +27,8 @@ type Fact struct {
 	ID string `json:"id"`
 	// Text is the fact in a sentence or two. Code in it is enclosed in backticks.
 	Text string `json:"text"`
-	// Numbers are its limits and defaults, and what they were measured on; may be
-	// empty.
+	// Numbers has the limits and defaults that belong to the fact, and the setup on which they
+	// were measured. It may be empty.
 	Numbers string `json:"numbers"`
 	// Source names the documentation page or the vendor's source file that the fact comes
 	// from.

@@ -8,16 +8,18 @@ import (
 	"github.com/onceline/onceline/broker/boundary"
 )
 
-// Coverage shows where exactly-once ends for one broker mode, and what Onceline adds. It is
-// computed from the findings of one target. Its texts are for people; programs should read the risks.
+// Coverage summarises, for one broker mode, how far a message travels from producer to effect
+// without loss or duplicates, and what Onceline's fence and inbox improve. It is computed from
+// the findings of one target. The texts are for people. Programs should read each Statement's
+// Risk.
 type Coverage struct {
 	// Mode is the broker and its configuration, for example "sqs-fifo".
 	Mode string `json:"mode"`
 	// Broker is the vendor's product.
 	Broker string `json:"broker"`
-	// Target is the name of the target that answered.
+	// Target is the name of the target whose findings were used.
 	Target string `json:"target"`
-	// Real is true if the vendor's own server or service answered.
+	// Real is true if that target is the vendor's own server or service.
 	Real bool `json:"real"`
 	// TestedOn describes the server that was tested, for example "emulator" or "real
 	// 4.2.0".
@@ -27,16 +29,17 @@ type Coverage struct {
 	RetriedPublish Statement `json:"retried_publish"`
 	// Ack is whether the broker confirms an ack (hop 2).
 	Ack Statement `json:"ack"`
-	// VendorLateAck is how the broker handles an ack once another consumer holds the message
-	// (hop 2).
+	// VendorLateAck is how the broker itself handles an ack that arrives after the message was
+	// redelivered to another consumer (hop 2).
 	VendorLateAck Statement `json:"vendor_late_ack,omitzero"`
-	// LateAck is the same with Onceline's fence.
+	// LateAck is how such an ack is handled through Onceline, whose fence can refuse it.
 	LateAck Statement `json:"late_ack"`
 	// AfterAck is whether an acked message can be redelivered (hop 2).
 	AfterAck Statement `json:"after_ack"`
 	// Crash is how often an effect is applied if the consumer crashes before its ack (hop 3).
 	Crash Statement `json:"crash"`
-	// CrashWithInbox is the same with an inbox guarding the effect.
+	// CrashWithInbox is how often the effect is applied after such a crash if the consumer uses
+	// an inbox.
 	CrashWithInbox Statement `json:"crash_with_inbox"`
 	// ReadProcessWrite is whether a broker transaction commits a consumer's ack together with
 	// the messages that it publishes.
@@ -45,34 +48,37 @@ type Coverage struct {
 	CopyWithInbox Statement `json:"copy_with_inbox,omitzero"`
 
 	// EndsAt is the last party that a message reaches exactly once without a dedup store:
-	// "producer", "broker", "consumer" or "effect". It is "not tested" if the run can't tell.
+	// "producer", "broker", "consumer" or "effect". It is "not tested" if the run lacks an
+	// answer that is needed to decide.
 	EndsAt string `json:"ends_at"`
 	// Add is what the application must add for exactly-once effects.
 	Add string `json:"add"`
 }
 
-// Statement is one cell of a [Coverage].
+// Statement is the answer to one question of a [Coverage].
 type Statement struct {
 	// Text is the answer in a few words.
 	Text string `json:"text"`
 	// Risk is what the answer means for an application.
 	Risk Risk `json:"risk"`
-	// Claim is the claim that decided the answer, or that has no answer.
+	// Claim is the ID of the claim that decided the answer. If Risk is Untested, it is the claim
+	// whose answer is missing.
 	Claim string `json:"claim"`
-	// Verdict is the worst verdict among the answers consulted; empty if there were none.
+	// Verdict is the worst verdict among the findings on which the statement is based. It is
+	// empty if there are none.
 	Verdict Verdict `json:"verdict,omitempty"`
 }
 
 const notTested = "not tested"
 
-// parties are the ends of the three hops.
+// parties lists a message's stops in order. Hop i+1 leads from parties[i] to parties[i+1].
 var parties = [...]string{"producer", "broker", "consumer", "effect"}
 
 // hops returns the risk of each hop without a dedup store.
 func (c *Coverage) hops() [3]Risk {
 	second := worstRisk(c.Ack.Risk, c.LateAck.Risk, c.AfterAck.Risk)
 	if r := c.VendorLateAck.Risk; r == MayDuplicate || r == MayLose {
-		second = worstRisk(second, MayDuplicate) // LateAck shows whether the fence prevents a loss
+		second = worstRisk(second, MayDuplicate) // count a duplicate at worst, because LateAck shows whether the fence prevents a loss
 	}
 	return [3]Risk{c.RetriedPublish.Risk, second, c.Crash.Risk}
 }
@@ -87,7 +93,8 @@ func (c *Coverage) tested() (n int) {
 	return n
 }
 
-// coverage returns one row per broker mode, from the target that best represents the mode.
+// coverage returns one Coverage per broker mode. If several targets tested a mode, isPreferredTo
+// chooses among them.
 func (r *Report) coverage() []Coverage {
 	rows := []Coverage{}
 	var from []*Target
@@ -107,15 +114,16 @@ func (r *Report) coverage() []Coverage {
 	return rows
 }
 
-// represents reports whether t, with coverage c, represents its mode better than other
-// does.
+// represents reports whether the summary should use t, whose coverage is c, instead of other,
+// whose coverage is oc. In order, it prefers a target that has any answers, a real server, a
+// cloud service, more answers, the embedded target, and a newer release.
 func (t *Target) represents(c *Coverage, other *Target, oc *Coverage) bool {
 	for _, prefer := range [][2]bool{
 		{c.tested() > 0, oc.tested() > 0},
 		{t.Real, other.Real},
 		{t.Kind == KindCloud, other.Kind == KindCloud},
 		{c.tested() > oc.tested(), oc.tested() > c.tested()},
-		{t.Like == "", other.Like == ""}, // the mode itself, not a variant of it
+		{t.Like == "", other.Like == ""}, // a target without Like is the embedded one that gives the mode its name
 	} {
 		if prefer[0] != prefer[1] {
 			return prefer[0]
@@ -195,7 +203,8 @@ func (t *Target) testedOn() string {
 	return "real " + cmp.Or(t.release(), "server")
 }
 
-// remedy names an inbox only if the run saw one work.
+// remedy returns the text for Coverage.Add. It recommends an inbox only if the run has shown
+// that an inbox works on this target.
 func (c *Coverage) remedy() string {
 	hops := c.hops()
 	switch worst := worstRisk(hops[:]...); {

@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// brokerView is one broker in the page's picture, with a track for each of its modes.
+// brokerView is one broker in the diagram at the top of the HTML page. It has a track, or row,
+// for each of its modes.
 type brokerView struct {
 	Title  string
 	Tracks []trackView
@@ -36,7 +37,8 @@ type statementView struct {
 var brokerTitles = map[string]string{"sqs": "Amazon SQS", "pubsub": "Google Pub/Sub", "servicebus": "Azure Service Bus",
 	"rabbitmq": "RabbitMQ", "nats": "NATS JetStream", "kafka": "Apache Kafka", "memory": "Test broker"}
 
-// picture groups the coverage by broker, and links each statement to its evidence.
+// picture returns the data for the page's summary diagram. It groups the coverage by broker, and
+// links each statement to its evidence.
 func (v *view) picture() []brokerView {
 	var brokers []brokerView
 	for i := range v.Coverage {
@@ -76,7 +78,7 @@ func (v *view) track(c *Coverage) trackView {
 	return track
 }
 
-// additionView is what Onceline adds to one hop.
+// additionView shows, for one hop, the answers with Onceline's fence or inbox.
 type additionView struct {
 	Label   string
 	Answers []Statement
@@ -100,7 +102,7 @@ func (v *view) Emulated() (n int) {
 // CoverageTerms returns the definitions of the summary's terms, for the template.
 func (*view) CoverageTerms() string { return coverageTerms }
 
-// Risks is for the template's legend.
+// Risks returns the risks that the template's legend explains.
 func (*view) Risks() []Risk { return []Risk{Safe, MayDuplicate, MayLose, Neutral} }
 
 // findingClass returns the CSS classes of a finding: its verdict, and the risk of its answer.

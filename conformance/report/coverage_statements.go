@@ -7,7 +7,8 @@ import (
 	"github.com/onceline/onceline/broker/boundary"
 )
 
-// answers reads a target's findings, and remembers the verdicts of those that it has read.
+// answers derives the statements of a [Coverage] from a target's findings. It collects the
+// verdicts of the findings that it reads, for Statement.Verdict.
 type answers struct {
 	*Target
 	verdicts []Verdict
@@ -87,8 +88,9 @@ func (a *answers) lateAck() Statement {
 	return lateAckStatement(boundary.SettleStale, a.observed(boundary.SettleStale))
 }
 
-// vendorLateAck prefers the vendor's documentation if that admits a late ack, because the
-// adapter's way of using the broker can keep the probe from sending one.
+// vendorLateAck returns how the broker itself handles a late ack. If the vendor documents that
+// such an ack takes effect, that overrides the observed answer. The way in which the adapter
+// uses the broker can keep the probe from sending a late ack at all.
 func (a *answers) vendorLateAck() Statement {
 	f := a.find(boundary.VendorSettleStale)
 	if f.Documented == string(boundary.TakesEffect) {

@@ -7,10 +7,11 @@ import (
 	"strings"
 )
 
-// coverageColumn is one column of the summary.
+// coverageColumn is one column of the summary table. A column that is left out of the table is
+// called folded, and is printed as text below it.
 type coverageColumn struct {
-	head, label string // head is the column's heading; label replaces it when the column is folded into a sentence
-	fold        int    // a terminal folds the columns in this order until the table fits; 0 for never
+	head, label string // the column's heading in the table, and its label when it is folded
+	fold        int    // if the table is too wide, columns are folded in ascending order of fold; 0 for never
 	cell        func(*Coverage) Statement
 }
 
@@ -20,7 +21,7 @@ var (
 	endsAtColumn   = coverageColumn{"ends at", "Exactly-once ends at", 0, func(c *Coverage) Statement { return Statement{Text: c.EndsAt} }}
 )
 
-// coverageColumns show what the broker gives by itself.
+// coverageColumns show the guarantees of the broker by itself, without a fence or an inbox.
 var coverageColumns = []coverageColumn{
 	testedOnColumn,
 	{"retried publish", "Hop 1, retried publish", 7, func(c *Coverage) Statement { return c.RetriedPublish }},
@@ -32,7 +33,8 @@ var coverageColumns = []coverageColumn{
 	endsAtColumn,
 }
 
-// oncelineColumns show what Onceline adds to each hop. They are always folded.
+// oncelineColumns show the guarantee of each hop with Onceline's fence or inbox. They are always
+// printed below the table.
 var oncelineColumns = []coverageColumn{
 	{label: "Hop 1, second copy, with inbox", cell: func(c *Coverage) Statement { return c.CopyWithInbox }},
 	{label: "Hop 2, late ack, with fence", cell: func(c *Coverage) Statement { return c.LateAck }},
@@ -81,8 +83,9 @@ func WriteCoverageTable(w io.Writer, r *Report) error {
 	return err
 }
 
-// coverage writes the columns that vary as a table, and the others as a list below it. It
-// omits the ack, because an unconfirmed ack also shows as a redelivery.
+// coverage writes the summary. Columns that differ between modes form a table, and the other
+// columns form a list below it. The ack column is left out, because an unconfirmed ack also
+// appears in the column "redelivered after ack".
 func (m *markdown) coverage(cs []Coverage) {
 	heads, rows := []string{"broker mode"}, each(cs, func(c Coverage) []string { return []string{mdText(c.Mode)} })
 	var constant []coverageColumn
@@ -148,7 +151,7 @@ func (m *matrix) coverage(rows []Coverage) {
 			m.line(strings.Join(cells, strings.Repeat(" ", columnGap)))
 		}
 		m.line("")
-	} else if rows[0].TestedOn != "" { // a declaration has its own heading
+	} else if rows[0].TestedOn != "" { // otherwise the rows come from DeclaredCoverage, whose caller prints a heading
 		m.paragraph(styleBold, strings.Join(each(rows, func(c Coverage) string { return visible(c.Mode) }), ", "))
 	}
 	for _, col := range folded {
@@ -161,7 +164,9 @@ func (m *matrix) coverage(rows []Coverage) {
 	m.paragraph(styleDim, coverageLegend(rows))
 }
 
-// foldColumns splits the columns into those of the table, beginning with the mode, and the rest.
+// foldColumns decides which columns fit into the terminal's table, and which are printed below
+// it. The table's first column is the broker mode. A column that is the same in all rows is
+// always folded.
 func (m *matrix) foldColumns(rows []Coverage) (table, folded []coverageColumn) {
 	mode := coverageColumn{head: "broker mode", cell: func(c *Coverage) Statement { return Statement{Text: visible(c.Mode)} }}
 	for upTo := 0; upTo < len(coverageColumns); upTo++ {
@@ -190,7 +195,7 @@ func (m *matrix) columnWidth(col coverageColumn, rows []Coverage) int {
 	return min(width, m.width-columnGap-len(notTested))
 }
 
-// rowGroup is the modes that have the same text in a column.
+// rowGroup lists the broker modes that have the same text in a column.
 type rowGroup struct {
 	Statement
 	modes []string
@@ -211,8 +216,8 @@ func groupRows(col coverageColumn, rows []Coverage) []rowGroup {
 	return groups
 }
 
-// foldRows returns each distinct answer of a column. Its text has the symbols, and names the
-// modes that gave it.
+// foldRows condenses a column into one statement per distinct answer. Each text includes the
+// answer's symbols and the broker modes that gave it, as in "✓ refused (nats, sqs-fifo)".
 func foldRows(col coverageColumn, rows []Coverage) (answers []Statement) {
 	groups := groupRows(col, rows)
 	for i, g := range groups {
@@ -233,7 +238,8 @@ func foldRows(col coverageColumn, rows []Coverage) (answers []Statement) {
 	return answers
 }
 
-// foldedColumn writes a line for each distinct answer of a column.
+// foldedColumn writes a column that is not in the table: its label, and a line for each distinct
+// answer.
 func (m *matrix) foldedColumn(col coverageColumn, rows []Coverage) {
 	const labelWidth = 31
 	label, indent := col.label, labelWidth

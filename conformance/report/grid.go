@@ -8,8 +8,9 @@ import (
 	"strings"
 )
 
-// grid arranges a report's findings as a table, with a row per claim and a column per
-// target, grouped by hop. All renderers for people use it, so that they agree.
+// grid arranges a report's findings as a table, with a row per claim and a column per target.
+// The rows are grouped by hop. The terminal, Markdown and HTML renderers all use it, so that
+// they agree.
 type grid struct {
 	report *Report  // a copy with only the available targets
 	absent []Target // the targets that this machine can't run
@@ -55,9 +56,9 @@ func hopTitle(hop int) string {
 	return fmt.Sprintf("Hop %d", hop)
 }
 
-// newGrid builds the grid of a report that mapped has returned. Within a hop, claims are
-// sorted by ID. That keeps related claims together, because IDs are dotted paths, and
-// makes the order independent of the targets' order.
+// newGrid builds the grid of a report, which must be a copy from Report.mapStrings. Within a
+// hop, claims are sorted by ID. That keeps related claims together, because IDs are dotted
+// paths, and makes the order independent of the targets' order.
 func newGrid(r *Report) *grid {
 	here := *r
 	g := &grid{report: &here}
@@ -96,13 +97,13 @@ func newGrid(r *Report) *grid {
 	return g
 }
 
-// located is a finding together with the target it was made on.
+// located is a finding and the target to which it belongs.
 type located struct {
 	target *Target
 	*Finding
 }
 
-// pick returns the findings whose verdict want accepts, worst first. Findings with the
+// pick returns the findings for whose verdict want returns true, worst first. Findings with the
 // same verdict keep the grid's order.
 func (g *grid) pick(want func(Verdict) bool) []located {
 	var out []located
@@ -141,8 +142,7 @@ func (t *Target) count(vs ...Verdict) int {
 	return n
 }
 
-// place describes what kind of server answered, which determines how far the answers
-// apply to the vendor's service.
+// place returns a label for the kind of server that was tested, such as "cloud" or "emulator".
 func (t *Target) place() string {
 	switch {
 	case t.Kind == KindCloud:
@@ -210,7 +210,7 @@ func (s Summary) headline() string {
 	return "Every answer matches its adapter's declaration."
 }
 
-// counts is the line of numbers below the headline.
+// counts returns the run's totals as one line, which is shown below the headline.
 func (s Summary) counts() string {
 	out := []string{plural(s.Claims, "claim") + " × " + plural(s.Targets-s.Absent, "target")}
 	for _, v := range Verdicts() {

@@ -35,10 +35,10 @@ var (
 // loading anything else. The summary comes first, then the matrix. Each cell opens its
 // evidence.
 //
-// Cells (index.html#target--claim), targets (#target--NAME) and claims (#claim--ID) have
-// their own URLs. The matrix and the tables work without JavaScript; the evidence and the
-// filters need it. If the histories would make the page larger than 3 MB, the longest are
-// truncated, and the page shows by how much.
+// Cells (index.html#target--claim), targets (#target--NAME) and claims (#claim--ID) have their
+// own URLs. The matrix and the tables work without JavaScript; the evidence and the filters need
+// it. If the page would be larger than 3 MB, the longest histories are truncated, and the page
+// shows how many events are missing.
 func WriteHTML(w io.Writer, r *Report) error {
 	v := newView(newGrid(r.mapped(visible)))
 	var b bytes.Buffer
@@ -69,7 +69,7 @@ var page = template.Must(template.New("page").Funcs(template.FuncMap{
 	"risk":     RiskOf,
 }).Parse(pageTemplate))
 
-// view is what the template reads.
+// view is the data for the HTML page's template.
 type view struct {
 	*Report
 	CSS      template.CSS
@@ -87,8 +87,8 @@ type view struct {
 	Ledger   *ledgerView
 	Soaked   *soakedView
 	Stores   []storeView
-	Known    int             // listed deviations over all targets
-	Shared   template.HTML   // base64
+	Known    int             // the number of known deviations, over all targets
+	Shared   template.HTML   // the data block that all targets share; see pack
 	Packed   []template.HTML // one block for each target
 
 	findings [][]*findingView  // by target
@@ -107,9 +107,9 @@ type targetView struct {
 	Place    string
 	Worst    Verdict
 	Versions string
-	Passed   int // answers that are as declared or listed
+	Passed   int // answers that are as declared or a known deviation
 	Failed   int // differences and errors
-	// Neither of these counts as a pass.
+	// Findings with these verdicts count as neither passed nor failed.
 	NotApplicable, NotVerifiable int
 }
 
@@ -234,7 +234,7 @@ func (v *view) row(r row, anchors anchors) rowView {
 	return out
 }
 
-// longest is how many events the longest history has.
+// longest returns the number of events in the longest history.
 func (v *view) longest() int {
 	n := 0
 	for _, fs := range v.findings {
@@ -245,7 +245,8 @@ func (v *view) longest() int {
 	return n
 }
 
-// pack fills in the blocks of data, with at most limit events of each history.
+// pack encodes the data blocks that the page's script reads, v.Shared and v.Packed. Each history
+// is truncated to limit events.
 func (v *view) pack(limit int) (err error) {
 	if v.Shared, err = pack(v.sharedData()); err != nil {
 		return err
@@ -279,8 +280,8 @@ func (a anchors) make(s string) string {
 	return id
 }
 
-// stem returns all parts of a claim's ID but the last, which related claims share. A
-// narrow column may break the line between the parts.
+// stem splits a claim's ID after each dot, and returns all parts but the last. The template lets
+// a narrow column break the line between the parts.
 func stem(claim string) []string {
 	parts := strings.SplitAfter(claim, ".")
 	return parts[:len(parts)-1]

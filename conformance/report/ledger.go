@@ -7,19 +7,19 @@ import (
 	"strings"
 )
 
-// Ledger lists where a report's answers disagree: an emulator with the real broker, a
-// third-party emulator with the declaration, or the documentation with a measurement. It
-// is derived entirely from the report.
+// Ledger lists the claims on which two sources in a report disagree. It compares an emulator
+// with the real broker, Onceline's emulator with a third-party one, and the vendor's
+// documentation with a measurement. It is derived entirely from the report.
 type Ledger struct {
-	// Pairs are the embedded targets that were compared with another target of the same
-	// configuration.
+	// Pairs lists the targets that were compared with each other.
 	Pairs []Pair
 	// Differences lists the differences within pairs, followed by those between
 	// documentation and measurement. Each part is in the report's order.
 	Differences []Difference
 }
 
-// Pair is an embedded target and another target of the same configuration.
+// Pair is a comparison of two targets with the same configuration. Embedded runs in the suite's
+// process, and Other names it in [Target.Like].
 type Pair struct {
 	Embedded, Other *Target
 	Compared        int // claims that both answered
@@ -32,23 +32,23 @@ type DifferenceKind string
 
 // The kinds of difference.
 const (
-	// EmulatorAndBroker is between an embedded target and the vendor's server.
+	// EmulatorAndBroker means that an embedded emulator and the vendor's server disagree.
 	EmulatorAndBroker DifferenceKind = "emulator and real broker"
-	// TwoConfigurations is between the vendor's embedded server and the same server in
-	// another configuration.
+	// TwoConfigurations means that the vendor's server gave one answer when embedded, and
+	// another in a different configuration.
 	TwoConfigurations DifferenceKind = "two configurations of one broker"
-	// EmulatorAndOpinion is between an embedded target and a third-party emulator of the
-	// same service.
+	// EmulatorAndOpinion means that an embedded target and a third-party emulator of the same
+	// service disagree.
 	EmulatorAndOpinion DifferenceKind = "our emulator and another"
-	// WordsAndBroker is between the vendor's documentation and an answer measured on the
-	// vendor's server, unless the adapter is known to cause the difference.
+	// WordsAndBroker means that an answer measured on the vendor's server differs from the
+	// vendor's documentation, and the adapter is not known to be the cause.
 	WordsAndBroker DifferenceKind = "documentation and measurement"
-	// WordsAndAdapter is between the vendor's documentation and a measured answer, if the
-	// adapter declares that it causes the difference.
+	// WordsAndAdapter means that a measured answer differs from the vendor's documentation, and
+	// the adapter declares that it is the cause.
 	WordsAndAdapter DifferenceKind = "documentation and adapter"
 )
 
-// Difference is one claim with two answers.
+// Difference is a claim to which two sources give different answers.
 type Difference struct {
 	Kind     DifferenceKind
 	Claim    string
@@ -61,7 +61,7 @@ type Difference struct {
 	Why string
 }
 
-// Side is one of a difference's answers.
+// Side is one source's answer in a [Difference].
 type Side struct {
 	Who      string // the target's name, or "documentation"
 	Versions string
@@ -88,8 +88,8 @@ func NewLedger(r *Report) Ledger {
 	return l
 }
 
-// add adds a difference. If an existing one differs only in its right-hand target, add
-// merges the two.
+// add adds a difference. If an existing one is the same except for the name of its Right target,
+// add appends that target to it instead.
 func (l *Ledger) add(d Difference) {
 	for i := range l.Differences {
 		o := &l.Differences[i]
@@ -102,7 +102,8 @@ func (l *Ledger) add(d Difference) {
 	l.Differences = append(l.Differences, d)
 }
 
-// compare adds a pair and its differences.
+// compare compares the answers of two targets, and adds the pair and its differences to the
+// ledger.
 func (l *Ledger) compare(embedded, other *Target) {
 	p := Pair{Embedded: embedded, Other: other}
 	for i := range other.Findings {
@@ -158,9 +159,9 @@ func differ(embedded, other *Target, ours, theirs *Finding) Difference {
 	return d
 }
 
-// words adds the claims that the vendor's own server answered differently from its
-// documentation. Every answer passes through the adapter, so the broker is named as the
-// cause only if the declaration does so.
+// words adds a difference for each claim that t, a vendor's own server, answered differently
+// from the vendor's documentation. Every answer passes through the adapter, so the difference is
+// attributed to the broker only if the adapter declares ByBroker.
 func (l *Ledger) words(t *Target) {
 	for i := range t.Findings {
 		f := &t.Findings[i]

@@ -22,7 +22,7 @@ type ledgerSide struct {
 	Anchor string
 }
 
-// ledger returns nil if there is nothing to show.
+// ledger returns the ledger for the HTML page, or nil if it has no sections.
 func (v *view) ledger() *ledgerView {
 	l := NewLedger(v.Report)
 	if len(l.sections()) == 0 {

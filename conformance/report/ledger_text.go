@@ -53,7 +53,7 @@ func WriteLedger(w io.Writer, r *Report) error {
 	return err
 }
 
-// ledger writes the sections below a heading of that level.
+// ledger writes the ledger of r. level is the Markdown prefix of its headings, such as "##".
 func (m *markdown) ledger(r *Report, level string) {
 	l := NewLedger(r)
 	var rows [][]string
@@ -92,8 +92,8 @@ func (m *markdown) difference(d Difference, left, right string) {
 	m.line("")
 }
 
-// longest is how many characters of an observation the ledger repeats. An SDK's error can
-// be long, and the report has the full text.
+// longest is the maximum number of characters of a finding's reason that the ledger quotes. An
+// SDK's error can be long, and the report has the full text.
 const longest = 160
 
 func short(s string) string {
@@ -103,8 +103,8 @@ func short(s string) string {
 	return s
 }
 
-// named formats a role and its targets' names. It adds the first target's versions, which
-// all of them share.
+// named formats one side of a difference as its role, its targets' names and their versions, for
+// example "real broker `kafka-group` (kafka 4.2.0)". All the targets have the same versions.
 func named(role string, sides ...Side) string {
 	s := mdText(role)
 	for i, side := range sides {
@@ -122,8 +122,9 @@ func named(role string, sides ...Side) string {
 	return s
 }
 
-// SameLedger compares two outputs of [WriteLedger], ignoring the lines with observations.
-// If they differ, it returns the first line that does.
+// SameLedger reports whether two outputs of [WriteLedger] are equal. It ignores the "- seen"
+// lines, which vary from run to run. If the outputs differ, it also returns the first differing
+// line.
 func SameLedger(a, b []byte) (line string, same bool) {
 	x, y := ledgerLines(a), ledgerLines(b)
 	for i := range max(len(x), len(y)) {

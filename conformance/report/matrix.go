@@ -20,13 +20,14 @@ const (
 	defaultWidth = 100
 	minWidth     = 40
 	minCell      = 12 // minimum width of a target's column
-	tightCell    = 16 // answers are clipped to no less than this to save a block
+	tightCell    = 16 // answers may be clipped down to this width, if all targets then fit side by side
 	maxCell      = 28 // maximum width; the list below the matrix has the full answer
 	columnGap    = 2
 )
 
-// Matrix writes every answer of r for a terminal: a matrix of claims by targets, each
-// difference, error and deviation in full, and the totals. [Brief] writes the summary.
+// Matrix writes the full report for a terminal. It writes a table with a row per claim and a
+// column per target, then the details of each difference, error and deviation, and then the
+// totals. [Brief] writes only the summary.
 func Matrix(w io.Writer, r *Report, opts MatrixOptions) error {
 	m := newMatrix(r, opts)
 	m.blocks()
@@ -79,7 +80,8 @@ func (m *matrix) paragraph(style, s string) {
 	}
 }
 
-// ansi is a cell's colour: the risk of its answer, unless the verdict fails the run.
+// ansi returns the ANSI colour code of a finding's cell. The colour shows the answer's risk, or
+// the verdict if the finding fails or has no answer.
 func (f *Finding) ansi() string {
 	if f.Observed == "" || f.Verdict.Fails() {
 		return verdictStyle[f.Verdict]
@@ -96,9 +98,9 @@ func (c cell) text() string {
 	return f.marked()
 }
 
-// layout returns the widths of the first column and of each target's column. It clips
-// answers, down to tightCell, if that makes all targets fit side by side. Otherwise it
-// leaves them readable, and the matrix needs several blocks.
+// layout returns the widths of the first column and of each target's column. If clipping the
+// answers, to no less than tightCell, makes all targets fit side by side, it clips them.
+// Otherwise it keeps the wider columns, and the matrix is split into several blocks.
 func (m *matrix) layout() (first int, cells []int) {
 	wanted := make([]int, len(m.report.Targets))
 	for i := range m.report.Targets {
@@ -178,8 +180,8 @@ func (m *matrix) block(first int, cells []int, from, to int) {
 	m.line("")
 }
 
-// noPasses writes each target's number of uncounted findings below the matrix, so that
-// they aren't mistaken for passes.
+// noPasses writes, below the matrix, how many findings of each target are not applicable or not
+// verifiable, so that they aren't mistaken for passes.
 func (m *matrix) noPasses(first int, cells []int, from, to int) {
 	title := "Not counted as passes"
 	for _, v := range Verdicts() {
@@ -230,7 +232,8 @@ func (m *matrix) list() {
 	}
 }
 
-// entry writes an entry's heading; what does not fit goes to the next line.
+// entry writes the heading of a list entry. If the name and location don't fit beside head, they
+// go on the next line.
 func (m *matrix) entry(style, head, name, where string) {
 	rest := strings.TrimSpace(name + " " + where)
 	if columns(head)+columnGap+columns(rest) <= m.width {

@@ -10,10 +10,10 @@ import (
 	"math"
 )
 
-// The page's matrix is HTML, but its script renders a cell's evidence from data blocks.
-// There is one shared block and one per target, so opening a cell unpacks only that
-// target's block. A block is gzipped JSON in base64. That compresses the repetitive
-// histories, and keeps a broker's raw text out of the page.
+// The page's matrix is static HTML, but a script renders each cell's evidence from data blocks
+// that are embedded in the page. There is one shared block and one per target, so opening a cell
+// unpacks only that target's block. A block is gzipped JSON in base64. That compresses the
+// repetitive histories, and keeps untrusted text from brokers out of the HTML.
 
 const (
 	// pageBudget is the maximum size of a page, in bytes. A larger report's longest
@@ -35,7 +35,7 @@ type sharedData struct {
 	Targets  []targetLink  `json:"targets"`
 }
 
-// targetLink maps a target's anchors to its data block.
+// targetLink lets the page's script find a target's data block from an anchor in the URL.
 type targetLink struct {
 	Name   string `json:"name"`
 	Anchor string `json:"anchor"`
@@ -76,12 +76,12 @@ type findingData struct {
 	Verdict    Verdict     `json:"verdict"`
 	Class      string      `json:"class"`
 	Mark       string      `json:"mark"`
-	Risk       string      `json:"risk"` // in words
+	Risk       string      `json:"risk"` // the risk as Risk.Words formats it
 	Reason     string      `json:"reason"`
 	Took       string      `json:"took"`
 	Notes      []string    `json:"notes"`
 	History    []eventData `json:"history"`
-	More       int         `json:"more"` // further events that only report.json has
+	More       int         `json:"more"` // the number of truncated events, which only report.json has
 }
 
 // eventData is an event as [milliseconds, actor, kind, ID, note, from, to]. from and to

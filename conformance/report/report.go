@@ -1,16 +1,16 @@
 // Package report holds the result of a conformance run and renders it.
 //
-// A [Report] is plain data. The suite fills in Targets and Mutants and calls
-// [Report.Summarise], which counts the verdicts and computes [Coverage]: where
-// exactly-once ends for each broker mode.
+// A [Report] is plain data. The suite fills in Targets and Mutants and calls [Report.Summarise].
+// That counts the verdicts and computes a [Coverage] for each broker mode, which shows the hop
+// at which a message can first be lost or duplicated.
 //
 //   - [WriteAll] writes index.html, report.json, report.md and junit.xml.
 //   - [ReadJSON] reads report.json back; docs/report.schema.json describes it.
 //   - [Brief] prints the summary to a terminal, and [Matrix] prints every answer.
 //   - [WriteCoverageTable] writes the summary alone as Markdown.
 //
-// Each answer has two separate marks. Its [Risk] says what it means for an
-// application. Its [Verdict] says whether it matches the adapter's declaration.
+// Each answer is rated in two independent ways. Its [Risk] is what it means for an application.
+// Its [Verdict] is whether it matches the adapter's declaration.
 //
 // Renderers never change the report, and the same report always renders to the same
 // bytes. They escape every string, because IDs and errors come from untrusted sources.
@@ -40,14 +40,15 @@ type Report struct {
 	Seconds float64 `json:"seconds"`
 	// Command is the command line that reproduces the run.
 	Command string `json:"command"`
-	// Claims is the catalogue at the time of the run, in its order; empty in older reports.
-	Claims []Claim `json:"claims"`
-	// Facts are the facts that findings cite, if the report's writer knows them; empty in
+	// Claims has the definitions of the claims that were selected for the run. It is empty in
 	// older reports.
+	Claims []Claim `json:"claims"`
+	// Facts has the text of the vendor facts that the findings cite. It is empty if the program
+	// that wrote the report didn't supply them, and in older reports.
 	Facts []Fact `json:"facts"`
 	// Targets are the brokers that the suite ran against, in the order of the run.
 	Targets []Target `json:"targets"`
-	// Mutants are the adapters broken on purpose; empty when none were tried.
+	// Mutants are the results of testing deliberately broken adapters; empty if none ran.
 	Mutants []Mutant `json:"mutants"`
 	// Soaks are the load tests on clusters whose nodes were killed, partitioned or
 	// restarted; empty if none ran.
@@ -55,8 +56,8 @@ type Report struct {
 	// Databases are the durability checks on the databases that dedup stores use; empty if
 	// none ran.
 	Databases []Database `json:"databases"`
-	// Coverage says where exactly-once ends for each broker mode. [Report.Summarise]
-	// and the renderers compute it from Targets; older reports lack it.
+	// Coverage summarises, for each broker mode, the hop at which exactly-once ends.
+	// [Report.Summarise] and the renderers compute it from Targets. Older reports lack it.
 	Coverage []Coverage `json:"coverage,omitempty"`
 	// Summary is computed by [Report.Summarise].
 	Summary Summary `json:"summary"`
@@ -86,10 +87,10 @@ type Target struct {
 	// Real is true when the vendor's own server answered, even if it ran
 	// embedded in this process (NATS does).
 	Real bool `json:"real"`
-	// Like is the name of the embedded target of the same configuration, for
-	// comparison; empty for none.
+	// Like is the name of the embedded target that has the same configuration as this one. The
+	// [Ledger] compares their answers. It is empty if there is no such target.
 	Like string `json:"like"`
-	// Of is the version and configuration that the answers are declared for.
+	// Of describes the broker version and configuration to which the declared answers apply.
 	Of string `json:"of"`
 	// WindowSeconds is the default dedup window that the adapter declares; 0 if there is
 	// none, and in older reports.
@@ -121,7 +122,7 @@ type Deviation struct {
 // Basis distinguishes observations on the vendor's own server from those on an emulator.
 type Basis string
 
-// The bases.
+// The values of [Basis].
 const (
 	// Measured means that the vendor's own server was tested.
 	Measured Basis = "measured"
@@ -135,8 +136,8 @@ type Cause string
 
 // The causes.
 const (
-	// ByAdapter means that the difference comes from what the adapter adds, withholds or
-	// requests.
+	// ByAdapter means that the adapter causes the difference, for example by adding a check, by
+	// not exposing a feature, or by the settings that it requests.
 	ByAdapter Cause = "adapter"
 	// ByBroker means that the broker itself contradicts its vendor's documentation.
 	ByBroker Cause = "broker"
@@ -151,18 +152,18 @@ type Finding struct {
 	Hop int `json:"hop"`
 	// Question is the claim's question, for people.
 	Question string `json:"question"`
-	// Declared is the adapter's answer; empty when it declares none.
+	// Declared is the answer that the adapter declares; empty if it declares none.
 	Declared string `json:"declared"`
-	// Documented is the vendor's answer; empty when it gives none.
+	// Documented is the answer in the vendor's documentation; empty if that gives none.
 	Documented string `json:"documented"`
-	// By is why Declared differs from Documented. It is empty if they agree, if the cause
-	// is unknown, and in older reports.
+	// By is the cause of a difference between Declared and Documented. It is empty if they
+	// agree, if the cause is unknown, and in older reports.
 	By Cause `json:"by,omitempty"`
 	// Source holds the fact IDs and URLs that support Declared and Documented.
 	Source []string `json:"source"`
-	// Note is the adapter's advice for applications on the declared answer.
+	// Note is the adapter's explanation of the declared answer, with advice for applications.
 	Note string `json:"note"`
-	// Observed is what the probe found; empty when it found nothing.
+	// Observed is the answer that the probe observed; empty if it reached none.
 	Observed string `json:"observed"`
 	// Basis is whether Observed comes from the vendor's server or from an emulator.
 	Basis Basis `json:"basis"`
@@ -177,7 +178,7 @@ type Finding struct {
 	Seconds float64 `json:"seconds"`
 }
 
-// Evidence lets a reader check a verdict.
+// Evidence is a probe's record of its run, with which a reader can check a verdict.
 type Evidence struct {
 	// Notes are the probe's remarks, in the order in which it made them.
 	Notes []string `json:"notes"`
@@ -206,7 +207,7 @@ type Event = history.Event
 type Mutant struct {
 	// Name identifies the bug, for example "swallows-ack-errors".
 	Name string `json:"name"`
-	// Layer is where it is broken, for example "adapter" or "broker".
+	// Layer is the operation that has the bug, for example "publish" or "settle".
 	Layer string `json:"layer"`
 	// Claim is the ID of the claim that must detect (kill) the mutant.
 	Claim string `json:"claim"`

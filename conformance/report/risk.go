@@ -18,7 +18,8 @@ const (
 	MayDuplicate Risk = "may-duplicate"
 	// MayLose means that a message, part of it, or its effect can be lost.
 	MayLose Risk = "may-lose"
-	// Neutral is for answers about something else, such as timing or ordering.
+	// Neutral is for answers that concern neither loss nor duplicates, but for example timing or
+	// ordering.
 	Neutral Risk = "neutral"
 	// Untested means that there is no answer.
 	Untested Risk = "not-tested"
@@ -103,8 +104,8 @@ func RiskOf(claim, answer string) Risk {
 	return Neutral
 }
 
-// mark returns a finding's symbol: that of its answer's risk, or of its verdict if it has
-// no answer.
+// mark returns the symbol of the risk of a finding's answer. If the finding has no answer, it
+// returns the symbol of the verdict.
 func (f *Finding) mark() string {
 	if f.Observed == "" {
 		return f.Verdict.Symbol()
@@ -112,8 +113,8 @@ func (f *Finding) mark() string {
 	return RiskOf(f.Claim, f.Observed).Symbol()
 }
 
-// marked is a finding as a matrix cell shows it. Only an answer that differs from the
-// declaration carries its verdict.
+// marked returns the text of a finding's matrix cell: its symbol and its answer. If the answer
+// differs from the declaration, the verdict's symbol comes first.
 func (f *Finding) marked() string {
 	s := f.mark() + " " + oneLine(f.shown())
 	if f.Observed != "" && f.Verdict != Equal {

@@ -24,7 +24,8 @@ var path = map[string][2]Actor{
 
 var lanes = []Actor{Producer, Broker, Consumer, Store}
 
-// endsOf returns the lanes an event touches; none means all of them.
+// endsOf returns the lanes of the sequence diagram that an event touches. It returns nil for an
+// event that spans all lanes.
 func endsOf(e Event) []Actor {
 	if e.Actor == Fault || e.Actor == Clock {
 		return nil

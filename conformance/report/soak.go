@@ -47,15 +47,15 @@ type Soak struct {
 
 	// Lost counts the messages that had a successful receipt but were never delivered.
 	Lost int `json:"lost"`
-	// Stranded counts the messages that were delivered only after another leader election.
-	// The broker had kept them, but had delivered them to no consumer until then.
+	// Stranded counts the messages that were delivered only after the soak forced another leader
+	// election. The broker had stored them, but had not delivered them until then.
 	Stranded int `json:"stranded"`
 	// Received counts the messages that were delivered at least once.
 	Received int `json:"received"`
-	// Copies counts the extra copies that the broker stored, as far as positions
-	// distinguish copies from redeliveries.
+	// Copies counts the extra copies that the broker stored. A copy is distinguished from a
+	// redelivery by its position, so copies go uncounted if the broker has no positions.
 	Copies int `json:"copies"`
-	// Redelivered counts deliveries of a copy after its first one.
+	// Redelivered counts repeated deliveries of the same stored copy.
 	Redelivered int `json:"redelivered"`
 	// Confirmed counts the messages whose ack the broker confirmed. Sent counts those that
 	// were acked over a protocol that has no response to an ack.
@@ -99,7 +99,8 @@ func (s *Soak) check() error {
 	return nil
 }
 
-// soakColumn is one number of a soak as it is shown to people.
+// soakColumn is a column of the table of soaks: its title, and a function that formats its
+// value.
 type soakColumn struct {
 	Title string
 	Value func(s *Soak) string
@@ -138,7 +139,7 @@ const soakLead = "Producers and consumers run while a node is killed, partitione
 	"The load is paced, so the rate is not a benchmark. The receipt columns count attempts; the others count messages. " +
 	"An ack whose response was lost counts as neither confirmed nor sent."
 
-// words is the verdict as it is shown to people.
+// words returns the soak's verdict as text for display.
 func (s *Soak) words() string {
 	if s.Verdict == NotApplicable {
 		return "not available"
@@ -146,7 +147,7 @@ func (s *Soak) words() string {
 	return s.Verdict.Words()
 }
 
-// asked reports whether the soak has numbers to show.
+// asked reports whether the soak published any message, and so has counts to show.
 func (s *Soak) asked() bool { return s.Published > 0 }
 
 // soaks writes the section of the Markdown report.
@@ -193,7 +194,7 @@ func (m *matrix) soaks() {
 	}
 }
 
-// soakedView is what the page shows of soaks.
+// soakedView is the table of soaks on the HTML page.
 type soakedView struct {
 	Lead    string
 	Columns []string

@@ -2,10 +2,11 @@ package report
 
 import "slices"
 
-// The exit codes of a run. ExitDifference takes precedence over ExitUnknown, because a
-// difference is a definite result. An interrupted run never exits with 0.
+// The exit codes of a run. If both apply, ExitDifference takes precedence over ExitUnknown,
+// because a difference is a definite result. An interrupted run never exits with 0.
 const (
-	// ExitEqual means that every answer was as declared, a known deviation, or not counted.
+	// ExitEqual means that every finding was as declared, a known deviation, not applicable or
+	// not verifiable.
 	ExitEqual = 0
 	// ExitDifference is for a run in which at least one answer was weaker or
 	// stronger than declared, or in which a mutant survived.
@@ -131,7 +132,7 @@ func (s *Summary) add(v Verdict) {
 	}
 }
 
-// exit returns the exit code. beside is the worst verdict of the soaks and databases.
+// exit returns the exit code. others is the worst verdict of the soaks and database checks.
 func (s *Summary) exit(beside Verdict) int {
 	switch {
 	case s.Weaker+s.Stronger > 0, s.Killed < s.Mutants, beside != "" && beside.Class() == Differs:

@@ -59,7 +59,8 @@ func (g Finding) mapped(f func(string) string) Finding {
 	return g
 }
 
-// each maps a slice; the result is never nil, so that JSON has [] for it.
+// each returns the results of applying f to each element of in. The result is never nil, so that
+// JSON encodes it as [].
 func each[T, U any](in []T, f func(T) U) []U {
 	out := make([]U, len(in))
 	for i, v := range in {
@@ -71,9 +72,9 @@ func each[T, U any](in []T, f func(T) U) []U {
 // validUTF8 replaces invalid UTF-8. It is the only change that strings need for JSON.
 func validUTF8(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 
-// visible escapes invisible characters, except newlines and tabs. Control characters in
-// an ID could drive the reader's terminal, and direction overrides could disguise text.
-// Unicode line separators are escaped too.
+// visible replaces invisible characters, except newlines and tabs, with escape sequences. A
+// control character in an ID could send commands to the reader's terminal, and a direction
+// override could disguise text. Unicode line separators are escaped too.
 func visible(s string) string {
 	s = validUTF8(s)
 	if !strings.ContainsFunc(s, hidden) {

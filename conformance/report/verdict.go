@@ -23,12 +23,12 @@ const (
 	Failed Verdict = "error"
 )
 
-// Class is the coarse meaning of a [Verdict].
+// Class groups verdicts by their effect on a run: passed, uncounted, differing or broken.
 type Class int
 
 // The classes.
 const (
-	// Passed is for verdicts that agree with what is declared or listed.
+	// Passed is for an answer that is as declared, or is a known deviation.
 	Passed Class = iota
 	// Uncounted is for verdicts that are neither a pass nor a failure.
 	Uncounted
@@ -60,7 +60,7 @@ type verdictInfo struct {
 	word   string
 }
 
-// verdictTable is ordered from best to worst. An error ranks better than a difference,
+// verdictTable lists the verdicts from best to worst. An error ranks better than a difference,
 // because an error proves nothing and a difference proves a declaration wrong.
 var verdictTable = map[Verdict]verdictInfo{
 	Equal:         {Passed, 0, "=", "as declared"},
@@ -100,7 +100,7 @@ func (v Verdict) Passes() bool { return v.Class() == Passed }
 // Fails reports whether v fails a run, as a difference or an error does.
 func (v Verdict) Fails() bool { c := v.Class(); return c == Differs || c == Broken }
 
-// Order ranks verdicts for "worst of": the higher, the worse.
+// Order returns the verdict's rank for [Worst]. A higher rank is worse.
 func (v Verdict) Order() int { return v.info().order }
 
 // Symbol returns one character that stands for v where colour cannot be seen.

@@ -26,9 +26,9 @@ const (
 	OnPublish FaultOp = "publish"
 	OnReceive FaultOp = "receive"
 	OnSettle  FaultOp = "settle"
-	// OnCommit is the request that commits a transaction. Fault.Match is then the
-	// transactor's ID. If commit requests don't contain that ID, the fault may affect every
-	// commit, because the suite commits no other transaction meanwhile.
+	// OnCommit is the request that commits a transaction. Fault.Match is then the transactor's
+	// ID. If the broker's commit requests don't contain that ID, Inject may apply the fault to
+	// every commit. That is safe, because the suite commits no other transaction meanwhile.
 	OnCommit FaultOp = "commit"
 )
 
@@ -44,11 +44,11 @@ const (
 	PushBack     FaultKind = "push-back"     // the client gets the error of a full or throttling broker
 )
 
-// Fault describes a failure of single requests.
+// Fault describes a failure to inject into individual requests.
 type Fault struct {
 	Op    FaultOp
 	Kind  FaultKind
-	Match string        // the entity's name
+	Match string        // the name of the topic or subscription whose requests are affected
 	Topic string        // for OnCommit: a topic that the transaction publishes to
 	Times int           // the number of requests to affect; 0 means all, until the fault is removed
 	Cut   bool          // also close the connection that carried the request
@@ -63,11 +63,11 @@ func (f Fault) String() string {
 	return s
 }
 
-// Injection is an armed fault.
+// Injection is the handle of a [Fault] that [Instance].Inject has activated.
 type Injection interface {
 	// Hits returns how many requests the fault has affected.
 	Hits() int
-	// Applied returns how many of those the broker was seen to apply.
+	// Applied returns how many of the affected requests the broker is known to have applied.
 	Applied() int
 	// WaitApplied blocks until Applied is at least 1 or ctx ends.
 	WaitApplied(ctx context.Context) error

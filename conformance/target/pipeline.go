@@ -15,13 +15,14 @@ const Checkpoints = "checkpoints"
 
 // Pipelines runs pipelines that take checkpoints.
 type Pipelines struct {
-	// Run runs a pipeline until ctx ends, and then returns nil. If the source or sink can't
-	// do what p asks, it returns [broker.ErrUnsupported] or [broker.ErrInvalid] before it
-	// reads any input. It returns [ErrOutputLost] if a recorded checkpoint's output is
-	// gone.
+	// Run runs a pipeline until ctx ends, and then returns nil. If the source or sink doesn't
+	// support p's settings, it returns [broker.ErrUnsupported] or [broker.ErrInvalid] before it
+	// reads any input. It returns [ErrOutputLost] if the broker has dropped the output of a
+	// recorded checkpoint.
 	Run func(ctx context.Context, p Pipeline) error
-	// Beside starts a broker of a product other than the named one, to be a pipeline's source.
-	// The instance must have a URL, and its receivers must be able to start at a position.
+	// Beside starts a second broker, to be the source of a cross-broker pipeline. than names the
+	// broker under test, and the second one must be a different product. The instance must have
+	// a URL, and its receivers must be able to start at a position.
 	Beside func(ctx context.Context, than string) (*Instance, error)
 }
 
@@ -43,10 +44,13 @@ type Pipeline struct {
 	Interval time.Duration
 	// Batch, if not 0, is the number of inputs that triggers a checkpoint early.
 	Batch int
-	// Steps is the timeout of a checkpoint or recovery. Away is how long the pipeline may
-	// be down without loss. The transaction timeout is the sum of Interval, Steps and Away.
+	// Steps is the timeout for taking a checkpoint or recovering from one. Away is the longest
+	// downtime that the pipeline must survive without losing output. The transaction timeout is
+	// the sum of Interval, Steps and Away.
 	Steps, Away time.Duration
-	// If Rewind is true, the pipeline produces lost output again. Otherwise a loss ends it.
+	// Rewind selects what happens if the broker has dropped a checkpoint's output. If it is
+	// true, the pipeline rereads the input and produces that output again. Otherwise Run returns
+	// [ErrOutputLost].
 	Rewind bool
 	// Step, if not nil, is called at each step and may block until ctx ends. Its error
 	// fails the step.
@@ -83,6 +87,6 @@ const (
 	Recorded      PipelineStep = "recorded" // the checkpoint is in the store, and its output isn't committed
 	Committed     PipelineStep = "committed"
 	Resolved      PipelineStep = "resolved" // after a restart, the last checkpoint's prepared output was committed
-	Marked        PipelineStep = "marked"   // the store has recorded that commit
+	Marked        PipelineStep = "marked"   // the store has recorded that the prepared output is committed
 	PipelineRelay PipelineStep = "sent"     // a relay has published, but has not yet recorded that in the store
 )

@@ -14,7 +14,7 @@ type Disturbance struct {
 	// Lasts is its approximate duration. The load is paced to last as long.
 	Lasts time.Duration
 	// Strike injects the failure into the nodes that host e. It returns when the cluster is
-	// healthy again, or soon after ctx ends. It reports each step through tell.
+	// healthy again, or soon after ctx ends. It logs its progress by calling tell.
 	Strike func(ctx context.Context, e broker.Entity, tell func(format string, args ...any)) error
 	// Elect makes another node the entity's leader. The soak calls it at the end if
 	// messages are missing, because some brokers hold a dead consumer's messages until the
@@ -33,7 +33,7 @@ type SoakOptions struct {
 	// Publishers and Consumers are the numbers of clients, each with its own connection.
 	// Default 2 of each. A publisher has two calls in flight.
 	Publishers, Consumers int
-	// Limit bounds the whole soak. Default 2 minutes.
+	// Limit is the timeout of the whole soak. Default 2 minutes.
 	Limit time.Duration
 	// Disturbance, if set, names the only disturbance to run.
 	Disturbance string
@@ -52,7 +52,7 @@ const (
 	SoakOutcome                      // an ack got an outcome
 )
 
-// SoakEvent is one thing that happened to one message.
+// SoakEvent is a publish, receipt, delivery or ack outcome of one message.
 type SoakEvent struct {
 	At       time.Duration // since the soak began
 	Kind     SoakKind
@@ -67,7 +67,7 @@ type SoakEvent struct {
 // SoakHistory is the record of a soak.
 type SoakHistory struct {
 	Events []SoakEvent // sorted by At
-	// Drained is true if a new receiver got a marker message that was published after all
+	// Drained is true if a new receiver got a sentinel message that was published after all
 	// others. Any message that is still missing then counts as lost.
 	Drained bool
 	// Elected is when Disturbance.Elect was called; zero if it was not.
@@ -90,8 +90,8 @@ type Cluster struct {
 	Disturbances []string
 	// Start starts the nodes. An error that wraps [ErrAbsent] names what is missing.
 	Start func(ctx context.Context) (*ClusterInstance, error)
-	// StartWithin bounds Start. Default 5 minutes, because the first start may download the
-	// broker.
+	// StartWithin is the timeout of Start. The default is 5 minutes, because the first start may
+	// download the broker.
 	StartWithin time.Duration
 }
 
@@ -99,8 +99,8 @@ type Cluster struct {
 type ClusterInstance struct {
 	// Instances has one element for each of Cluster.Targets. Their Close is not called.
 	Instances []*Instance
-	// Sole, if not nil, has one element per target: the reason why the target allows only
-	// one consumer, or "" if it allows several.
+	// Sole marks the targets that allow only one consumer. If it is not nil, it has one element
+	// per target: the reason for that limit, or "" if the target allows several consumers.
 	Sole []string
 	// Disturbances returns a target's disturbances, in the order of Cluster.Disturbances.
 	Disturbances func(target int) []Disturbance

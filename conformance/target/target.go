@@ -1,8 +1,8 @@
 // Package target describes a broker to the conformance suite.
 //
-// A [Target] names a broker configuration and starts an [Instance] of it. The instance
-// opens connections and may offer more: injecting a [Fault], restarting the broker, or
-// moving its clock. Claims that need a missing ability are skipped with a reason.
+// A [Target] names a broker configuration and starts an [Instance] of it. The instance opens
+// connections. It may also support injecting a [Fault], restarting the broker, or advancing its
+// clock. A claim that needs an unsupported feature is skipped, with a reason.
 //
 // A [Store] and [Pipelines] let the suite test effects and checkpoints without importing a
 // database. A [Cluster] describes several nodes for soak tests.
@@ -36,8 +36,8 @@ type Target struct {
 	// Release is the broker's version, such as "4.2.5", if the target always runs the same
 	// one. It lets callers find the version without starting the target.
 	Release string
-	// Like names the embedded target with the same configuration. The report compares their
-	// answers.
+	// Like names an in-process target that has the same configuration as this one. The report
+	// lists the claims on which their answers differ.
 	Like string
 	// Deviations are the known differences of an emulator from Boundary.
 	Deviations []Deviation
@@ -48,49 +48,53 @@ type Target struct {
 	// Fit, if not nil, adjusts a copy of the target to the instance that Start returned.
 	// For example, it can set Lease according to the broker's version.
 	Fit func(t *Target, found *Instance)
-	// Server names a broker that several targets share. Probes that disturb it run one at a
-	// time.
+	// Server is a name that targets have in common if they run on the same broker. Disruptive
+	// probes, such as those that restart the broker, then run one at a time across these
+	// targets.
 	Server string
-	// StartWithin bounds Start (default 30 s). EndWithin bounds the instance's Close
-	// (default 20 s).
+	// StartWithin is the timeout of Start (default 30 s). EndWithin is the timeout of the
+	// instance's Close (default 20 s).
 	StartWithin, EndWithin time.Duration
-	// Long marks a target whose probes take minutes. It starts first when Options.Servers
-	// limits the run.
+	// Long marks a target whose probes take minutes. If Options.Servers keeps some targets
+	// waiting, such a target starts first.
 	Long bool
-	// ProbeWithin bounds each probe, if the target needs more than Options.Timeout.
+	// ProbeWithin is the timeout of each probe. It applies only if it is longer than
+	// Options.Timeout.
 	ProbeWithin time.Duration
-	// Private starts a broker for one probe, which may restart it, kill it or move its
-	// clock. Without Private such probes run last on the shared instance, one at a time,
-	// and share one restart and one kill.
+	// Private starts a separate broker for one probe, which may restart it, kill it or advance
+	// its clock. If Private is nil, such probes run on the shared instance after all others, one
+	// at a time. Probes that only need a restart or a kill share a single one.
 	Private func(ctx context.Context) (*Instance, error)
 
 	// Lease is the shortest lease that the broker allows; zero if deliveries have none.
 	Lease time.Duration
 	// WishLease is true if Ensure can set the lease through Entity.Lease.
 	WishLease bool
-	// Session is the time after which a silent consumer loses its assignments, if that is
-	// not the lease.
+	// Session is the session timeout: how long a consumer may be unresponsive before the broker
+	// reassigns its messages. Set it only if that differs from Lease.
 	Session time.Duration
 	// Window is the shortest dedup window that Ensure can set; zero if it can't set one.
 	Window time.Duration
 	// Exclusive is true if a message stays assigned to one receiver until that receiver
 	// closes, as in a Kafka consumer group.
 	Exclusive bool
-	// CutLost is true if the client waits long for a lost publish response on a live
-	// connection, as Kafka's does. The suite then cuts the connection too.
+	// CutLost makes the suite also cut the connection when it drops a publish response. Set it
+	// if the client would otherwise wait a long time for that response, as Kafka's does.
 	CutLost bool
-	// CutLostSettle is the same for settle responses.
+	// CutLostSettle is like CutLost, for the responses to settles.
 	CutLostSettle bool
-	// FaultsByQueue is true if faults on receives and settles match the subscription's name
-	// and not the topic's, as with RabbitMQ queues.
+	// FaultsByQueue makes the suite put the subscription's name, instead of the topic's, into
+	// Fault.Match for faults on receives and settles. RabbitMQ queues need this.
 	FaultsByQueue bool
-	// Key is the default ordering key, for messages to which a probe gives none. Set it if
-	// the broker orders only messages that have a key.
+	// Key is the ordering key that the probes' messages have by default. Set it if the broker
+	// orders only messages that have a key.
 	Key string
-	// Stores guard effects in the probes of hop 3. Claims about a missing kind of store are
-	// not verifiable. Pass the same stores to conformance.RunIfWorker.
+	// Stores are the dedup stores to test in the claims of hop 3. If no store of some kind is
+	// listed, the claims about that kind are not verifiable. Pass the same stores to
+	// conformance.RunIfWorker.
 	Stores []Store
-	// Soak is the number of messages for deliver.exactly-once. Default 10,000.
+	// Soak is the number of messages that the probe of deliver.exactly-once publishes. Default
+	// 10,000.
 	Soak int
 	// Patience is how long a probe waits for a message before it concludes that there is
 	// none. Default 2 s.
@@ -125,13 +129,15 @@ type Instance struct {
 	// Entity returns the entity to use for a unique name. By default its topic is NAME and
 	// its subscription is NAME/NAME.
 	Entity func(name string) broker.Entity
-	// Sibling returns a second topic that has the same deduplication scope as e, or "".
+	// Sibling returns the name of a second topic that shares e's deduplication scope, such as
+	// another subject of the same stream. It returns "" if there is none.
 	Sibling func(e broker.Entity) string
 	// Inject arms a fault.
 	Inject func(f Fault) (Injection, error)
 	// Cut closes all client connections and returns their number. The broker keeps running.
-	// Without Inject, probes use Cut where that suffices; they lose a request by silencing
-	// the Network and then cutting.
+	//
+	// If Inject is nil, the probes that can do so use Cut instead. To lose a request, they make
+	// the Network silent, send the request, and call Cut.
 	Cut func() (connections int, err error)
 	// Network changes the network between all clients and the broker.
 	Network func(n Network) error
@@ -149,9 +155,10 @@ type Instance struct {
 	// Fill limits e, which Ensure created on c, to one message, so that the broker refuses
 	// a second. If Fill is nil, the suite injects a [PushBack] fault.
 	Fill func(ctx context.Context, c broker.Conn, e broker.Entity) error
-	// FullSubscription adds a subscription to e's topic that holds only a few messages and
-	// refuses more. It returns the subscription's name, and the suite deletes it. It
-	// returns ErrUnsupported, with the reason, if a single subscription can't refuse.
+	// FullSubscription adds to e's topic a subscription that holds only a few messages and
+	// refuses further ones. It returns the subscription's name, and the suite deletes it later.
+	// If the broker can't refuse a message for just one subscription, it returns ErrUnsupported
+	// with the reason.
 	FullSubscription func(ctx context.Context, c broker.Conn, e broker.Entity) (string, error)
 	// KillLeader kills the node that serves e and leaves it down. revive restarts the node
 	// and waits until it has caught up.
@@ -159,20 +166,22 @@ type Instance struct {
 	// Settler returns the node that confirms the acks of e's subscription. The suite uses
 	// it only if KillLeader is set too.
 	Settler func(ctx context.Context, e broker.Entity) (Node, error)
-	// Guarded returns two instances of one broker that requires credentials: friend has the
-	// right ones and stranger has wrong ones. Closing friend stops that broker.
+	// Guarded starts a broker that requires credentials, and returns two instances that connect
+	// to it. The instance friend has valid credentials, and stranger has wrong ones. Closing
+	// friend stops that broker.
 	Guarded func(ctx context.Context) (friend, stranger *Instance, err error)
-	// Restricted creates e as an operator would, possibly on a separate broker of the same
-	// kind. It returns an instance whose connections may publish, receive and settle, but
-	// may not administer entities, nor look up more than the vendor's least-privilege role
-	// allows. The suite uses only its Open and Close.
+	// Restricted creates e with an operator's permissions, possibly on a separate broker of the
+	// same kind. It returns an instance whose connections have only the vendor's least-privilege
+	// role: they may publish, receive and settle, but may not administer entities or make
+	// lookups beyond that role. The suite uses only the instance's Open and Close.
 	Restricted func(ctx context.Context, e broker.Entity) (*Instance, error)
 	// Expiring starts a separate broker of the same kind, whose connections use temporary
 	// credentials. After a call of expire, the broker refuses the credentials that they hold,
 	// and accepts renewed ones. The suite uses only the instance's Open and Close.
 	Expiring func(ctx context.Context) (i *Instance, expire func() error, err error)
-	// Throttle makes the broker refuse the next n requests of each kind that counts against a
-	// quota, as it does when the quota is used up. refused returns how many it has refused.
+	// Throttle simulates an exhausted quota. For each kind of request that counts against a
+	// quota, the broker refuses the next n requests. The function refused returns how many it
+	// has refused so far.
 	Throttle func(n int) (refused func() int, err error)
 	// Push makes the broker send the messages of e's subscription to an HTTP endpoint on the
 	// loopback.
@@ -183,10 +192,10 @@ type Instance struct {
 
 // Node is one node of a cluster.
 type Node struct {
-	// Open opens a connection whose acks pass through no other node. Leave it nil if that
-	// holds for every connection.
+	// Open opens a connection whose acks reach this node without passing through another node.
+	// Leave it nil if that is true of every connection.
 	Open func(ctx context.Context) (broker.Conn, error)
-	// Alone freezes all other nodes. rejoin resumes them and waits until they have caught
-	// up.
+	// Alone freezes all other nodes of the cluster. The function rejoin resumes them and waits
+	// until they have caught up.
 	Alone func(ctx context.Context) (rejoin func(context.Context) error, err error)
 }

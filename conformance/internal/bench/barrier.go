@@ -5,16 +5,16 @@ import (
 	"sync"
 )
 
-// Barrier lets probes share one restart or kill of a server, which takes most of their
-// time. The action runs once, when every member is waiting for it or has finished. A nil
-// Barrier has one member.
+// Barrier lets several probes, its members, share one restart or kill of a server, because that
+// action is slow. The action runs once, when every member is waiting for it or has finished. A
+// nil *Barrier acts as a barrier with one member.
 type Barrier struct {
 	mu      sync.Mutex
 	members int // members that haven't finished
-	waiting int // members that are blocked in do
-	last    int // members that are blocked in others
+	waiting int // members that are blocked in arrive
+	last    int // members that are blocked in awaitOthers
 	round   *round
-	alone   chan struct{} // closed and replaced to release the members in others
+	alone   chan struct{} // closed and replaced to release the members in awaitOthers
 }
 
 // round is one run of the shared action.
@@ -41,8 +41,9 @@ func (m *Barrier) Size() int {
 	return m.members
 }
 
-// changed acts once every member is blocked. It releases the members in others, or if
-// there are none, starts the action. The caller holds m.mu.
+// changed must be called after each change of the counts. It does nothing unless every member is
+// blocked. If some members are blocked in awaitOthers, it releases them. Otherwise it starts the
+// action.
 func (m *Barrier) changed() {
 	switch {
 	case m.last > 0 && m.waiting+m.last == m.members:
@@ -82,7 +83,7 @@ func (m *Barrier) do(ctx context.Context, it func() error) error {
 		return context.Cause(ctx)
 	}
 	m.mu.Unlock()
-	select { // this member may have the token, and the others depend on it
+	select { // the action is due, and this member may be the one that must run it
 	case <-r.turn:
 		return m.finish(r, it)
 	case <-r.done:
@@ -100,8 +101,8 @@ func (m *Barrier) finish(r *round, it func() error) error {
 	return r.err
 }
 
-// others blocks until every other member is in do or in others. The action then starts as
-// soon as the members released here call do.
+// others blocks until every other member is blocked in arrive or in awaitOthers. The caller can
+// then take a last step and call arrive, without a long wait before the action.
 func (m *Barrier) others(ctx context.Context) error {
 	if m == nil {
 		return nil

@@ -24,19 +24,19 @@ import (
 	"github.com/onceline/onceline/internal/sleep"
 )
 
-// Bench is one probe's environment on an instance of the target: its own entity,
-// connections, faults, a clock, and a history of every call made through it. It is safe
-// for concurrent use.
+// Bench is one probe's test environment on a running broker. It provides an entity that no other
+// probe uses, connections, faults and a clock. It records the calls made through it in History.
+// It is safe for concurrent use.
 type Bench struct {
 	Target   *target.Target
 	Instance *target.Instance
-	Entity   broker.Entity // the probe's own; Ensure creates it
+	Entity   broker.Entity // the probe's topic and subscription, which Ensure creates
 	Name     string        // the unique name from which Entity is derived
 	Rand     *rand.Rand
 
 	History  *History
-	Mutant   *mutants.Mutant // breaks the adapter; nil for none
-	Commits  *sync.RWMutex   // write-locked while a fault could match any commit
+	Mutant   *mutants.Mutant // the bug to inject into the adapter; nil for none
+	Commits  *sync.RWMutex   // write-locked while an injected fault could match another probe's commit
 	barrier  *Barrier        // shared with the probes that restart or kill the broker together; may be nil
 	mu       sync.Mutex
 	names    map[any]string // the names of publishers and receivers in the history
@@ -47,7 +47,7 @@ type Bench struct {
 	repairs  []func() error
 	ensured  []broker.Entity
 	findings map[boundary.Claim]Finding
-	timedOut bool // the findings are void, also those that an abandoned probe adds later
+	timedOut bool // if true, Results discards all findings, including later ones
 	notes    []string
 	ids      int
 	Took     time.Duration
@@ -131,8 +131,8 @@ func (b *Bench) ConnBy(ctx context.Context, open func(context.Context) (broker.C
 	return c, nil
 }
 
-// Ensure creates the probe's entity on a new connection, and returns the connection.
-// change, if not nil, adds settings.
+// Ensure creates the probe's entity on a new connection, and returns the connection. If change
+// is not nil, it is called first to modify the entity's settings.
 func (b *Bench) Ensure(ctx context.Context, change func(*broker.Entity)) (broker.Conn, error) {
 	c, err := b.Conn(ctx)
 	if err != nil {
@@ -160,7 +160,8 @@ func (b *Bench) Ensure(ctx context.Context, change func(*broker.Entity)) (broker
 	return c, nil
 }
 
-// WithLease returns e with the target's lease, if Ensure can set one.
+// WithLease returns e with Lease set to the target's lease. If the target's lease can't be
+// configured through Ensure, it returns e unchanged.
 func (b *Bench) WithLease(e broker.Entity) broker.Entity {
 	if b.Target.WishLease {
 		e.Lease = b.Target.Lease
@@ -195,8 +196,8 @@ func (b *Bench) Receiver(ctx context.Context, c broker.Conn) (broker.Receiver, e
 	return c.OpenReceiver(ctx, b.Entity.Subscription)
 }
 
-// close repairs what the probe left broken, closes its connections and deletes its
-// entities. A failure goes into the evidence and does not change an answer.
+// close cleans up after the probe. It runs the registered repairs, closes the connections and
+// deletes the entities. A failure is noted in the evidence and does not change an answer.
 func (b *Bench) close() {
 	b.mu.Lock()
 	workers, conns, ensured, others, mends := b.workers, b.conns, b.ensured, b.others, b.repairs
@@ -244,8 +245,9 @@ func (b *Bench) cleanup(ctx context.Context, ensured []broker.Entity) error {
 	return errors.Join(append(errs, c.Close(ctx))...)
 }
 
-// deletions returns what to delete, in order, to undo the Ensure of each entity.
-// Deleting a group leaves its topic and its dead letters.
+// deletions returns the entities to delete, in order, to undo the Ensure of each entity in
+// ensured. Deleting a consumer group removes neither its topic nor its dead-letter destination,
+// so those are listed separately.
 func deletions(ensured []broker.Entity) []broker.Entity {
 	var subscriptions, topics []broker.Entity
 	for _, e := range ensured {
@@ -263,7 +265,9 @@ func deletions(ensured []broker.Entity) []broker.Entity {
 	return append(subscriptions, topics...)
 }
 
-// Unfenced returns a view of c that bypasses the fence of package driver.
+// Unfenced returns a connection that shares c's adapter but skips package driver's check for
+// expired deliveries. A late settle then reaches the broker, so that a probe can test how the
+// broker itself handles it.
 func (b *Bench) Unfenced(c broker.Conn) (broker.Conn, error) {
 	v, err := driver.Unfenced(c)
 	if err != nil {
@@ -282,12 +286,12 @@ func (b *Bench) Finding(id boundary.Claim) Finding {
 	return b.findings[id]
 }
 
-// Config is what a bench needs from the run. The zero value suits unit tests.
+// Config holds the settings that a run passes to each bench. The zero value suits unit tests.
 type Config struct {
 	Probe   string          // the probe's name, which seeds its random choices
 	Seed    uint64          // the run's seed
 	Nonce   uint64          // makes the entity names differ from an earlier run's
-	Mutant  *mutants.Mutant // breaks the adapter; nil for none
+	Mutant  *mutants.Mutant // the bug to inject into the adapter; nil for none
 	Barrier *Barrier        // shared by probes that restart or kill the broker together
 	Commits *sync.RWMutex   // shared by the probes of one server
 }
@@ -305,16 +309,16 @@ func New(t *target.Target, i *target.Instance, c Config) *Bench {
 	}
 }
 
-// WithLongHistory returns a bench on the same entity with a separate history of up to n
-// events, for traffic that is too long for a report.
+// WithLongHistory returns a second bench for the same entity, with a separate history of up to n
+// events. Use it for traffic that would make the report's history too long.
 func (b *Bench) WithLongHistory(n int) *Bench {
 	h := newHistory()
 	h.max = n
 	return &Bench{Target: b.Target, Instance: b.Instance, Entity: b.Entity, Rand: b.Rand, History: h}
 }
 
-// Conclude records a finding without adding its reason to the notes of the probe's other
-// claims.
+// Conclude records the finding for a claim. Unlike [Bench.Answer], it doesn't add the reason to
+// the notes, which all claims of the probe share.
 func (b *Bench) Conclude(id boundary.Claim, a Finding) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -334,7 +338,7 @@ func (b *Bench) IsOrdered() bool {
 // MaxBody is the largest body that a probe sends, in bytes.
 const MaxBody = 32 << 20
 
-// MessageCount is how many messages the probe has made.
+// MessageCount returns the number of IDs that [Bench.ID] and [Bench.Message] have generated.
 func (b *Bench) MessageCount() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()

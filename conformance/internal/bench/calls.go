@@ -12,7 +12,8 @@ import (
 	"github.com/onceline/onceline/internal/sleep"
 )
 
-// Publish publishes and records it. The caller checks the receipts.
+// Publish publishes ms, and records the attempts and their receipts in the history. The caller
+// must check the receipts.
 func (b *Bench) Publish(ctx context.Context, p broker.Publisher, ms ...broker.Message) []broker.Receipt {
 	for i := range ms {
 		b.History.Record(report.Event{Actor: report.Producer, Kind: history.Publish, ID: ms[i].ID, Copy: ms[i].Copy, Key: ms[i].Key, Holder: b.nameOf("producer", p),
@@ -29,7 +30,7 @@ func (b *Bench) Publish(ctx context.Context, p broker.Publisher, ms ...broker.Me
 	return rs
 }
 
-// MustPublish is Publish, and returns an error unless every receipt is OK.
+// MustPublish is like [Bench.Publish], but returns an error unless every receipt is OK.
 func (b *Bench) MustPublish(ctx context.Context, p broker.Publisher, ms ...broker.Message) ([]broker.Receipt, error) {
 	rs := b.Publish(ctx, p, ms...)
 	for i := range rs {
@@ -65,7 +66,8 @@ func (b *Bench) Receive(ctx context.Context, r broker.Receiver, max int, within 
 	}
 }
 
-// RecordDeliveries records what a Receive on r returned. asked is when the call began.
+// RecordDeliveries records the deliveries that a Receive on r returned. asked is the time at
+// which that call began, from [History.Now].
 func (b *Bench) RecordDeliveries(r broker.Receiver, asked float64, ds []broker.Delivery) {
 	for i := range ds {
 		b.History.Record(b.DeliveryEvent(r, &ds[i], report.Event{Actor: report.Consumer, Kind: history.Delivery, Copy: ds[i].Copy, Asked: asked,
@@ -73,7 +75,7 @@ func (b *Bench) RecordDeliveries(r broker.Receiver, asked float64, ds []broker.D
 	}
 }
 
-// DeliveryEvent adds the details of a delivery to an event.
+// DeliveryEvent returns e with the ID, consumer name, attempt and position of delivery d.
 func (b *Bench) DeliveryEvent(r broker.Receiver, d *broker.Delivery, e report.Event) report.Event {
 	e.ID, e.Holder, e.Attempt = d.ID, b.nameOf("consumer", r), d.Attempt.Number
 	if d.Position != (broker.Position{}) {
@@ -109,7 +111,8 @@ func described(m *broker.Message) string {
 	return note
 }
 
-// MustReceive receives one message that has to arrive, or returns an error.
+// MustReceive receives one message that the probe expects. It waits generously, and returns an
+// error if no message arrives.
 func (b *Bench) MustReceive(ctx context.Context, r broker.Receiver) (broker.Delivery, error) {
 	ds, err := b.Receive(ctx, r, 1, b.LongWait()+2*time.Second+2*max(b.Target.Lease, b.Target.Session)+b.Target.SlowStart)
 	if err != nil {
@@ -130,7 +133,7 @@ func (b *Bench) Settle(ctx context.Context, r broker.Receiver, d *broker.Deliver
 	return s[0].Outcome
 }
 
-// RecordOutcome records the outcome of a settlement that bypassed the bench.
+// RecordOutcome records the outcome of a settle that was not made through [Bench.Settle].
 func (b *Bench) RecordOutcome(id string, a broker.Action, o broker.Outcome) {
 	e := outcomeEvent(a, o)
 	e.ID = id
@@ -153,7 +156,8 @@ func (b *Bench) MustAck(ctx context.Context, r broker.Receiver, d *broker.Delive
 	return nil
 }
 
-// MustAckAll acks ds in one call, before short leases can end.
+// MustAckAll acks ds, and returns an error unless every outcome is OK. It uses a single call, so
+// that short leases don't expire in between.
 func (b *Bench) MustAckAll(ctx context.Context, r broker.Receiver, ds []broker.Delivery) error {
 	s := make([]broker.Settlement, len(ds))
 	for i := range ds {
@@ -172,8 +176,8 @@ func (b *Bench) MustAckAll(ctx context.Context, r broker.Receiver, ds []broker.D
 	return first
 }
 
-// Effect records that a consumer applied the effect of a message. No store
-// guards it.
+// Effect records in the history that the effect of message id was applied without a dedup store.
+// who names the consumer.
 func (b *Bench) Effect(id, who string) {
 	b.History.Record(report.Event{Actor: report.Store, Kind: history.Effect, ID: id, Holder: who, Note: "applied by " + who})
 }

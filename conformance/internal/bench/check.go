@@ -11,10 +11,10 @@ import (
 // Queue is the result of checking a history. Every confirmed publish must be delivered,
 // and delivered again only after a nack.
 type Queue struct {
-	Lost       []string // had a successful receipt, but never delivered
+	Lost       []string // confirmed by a receipt, but never delivered
 	Duplicated []string // delivered more than once without a nack in between
 	Unexpected []string // delivered, but never published
-	Recovered  []string // had an Unknown receipt, and delivered
+	Recovered  []string // delivered although the receipt was Unknown
 }
 
 // CheckQueue checks the history of a queue that has been drained.
@@ -70,8 +70,9 @@ func (q Queue) String() string {
 		len(q.Lost), len(q.Duplicated), len(q.Unexpected), len(q.Recovered))
 }
 
-// CheckOrder returns the IDs that were delivered after a later message of want, which
-// lists one key's IDs in publish order. If firstOnly is set, it ignores redeliveries.
+// CheckOrder returns the IDs of the messages that were delivered out of order, that is, after a
+// message that follows them in want. want lists one key's IDs in publishing order. If firstOnly
+// is set, redeliveries are ignored.
 func CheckOrder(events []report.Event, want []string, firstOnly bool) (late []string) {
 	place := make(map[string]int, len(want))
 	for i, id := range want {

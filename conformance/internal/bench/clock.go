@@ -23,7 +23,7 @@ func (b *Bench) Wait(ctx context.Context, d time.Duration) error {
 	return nil
 }
 
-// Now is the broker's time.
+// Now returns the time on the broker's clock.
 func (b *Bench) Now() time.Time {
 	if b.Instance.Now != nil {
 		return b.Instance.Now()
@@ -31,11 +31,12 @@ func (b *Bench) Now() time.Time {
 	return time.Now()
 }
 
-// AnswerWithin is how long a client is given to learn the result of a request.
+// AnswerWithin is how long a probe waits for the response to a request.
 const AnswerWithin = 10 * time.Second
 
-// RelaxedLease returns a lease that outlasts several steps on a busy machine. In real
-// time, the target's shortest lease may not.
+// RelaxedLease returns a lease that is long enough for several steps of a probe on a busy
+// machine. It is at least 3 s if the broker runs in real time and its lease is configurable.
+// Otherwise it is the target's lease.
 func (b *Bench) RelaxedLease() time.Duration {
 	if b.Instance.Advance == nil && b.Target.WishLease {
 		return max(b.Target.Lease, 3*time.Second)
@@ -43,22 +44,24 @@ func (b *Bench) RelaxedLease() time.Duration {
 	return b.Target.Lease
 }
 
-// RelaxLease gives e the [Bench.RelaxedLease].
+// RelaxLease sets e.Lease to [Bench.RelaxedLease], unless e has no lease.
 func (b *Bench) RelaxLease(e *broker.Entity) {
 	if e.Lease > 0 {
 		e.Lease = b.RelaxedLease()
 	}
 }
 
-// Slack is the tolerance for a duration d. A lease is counted from before the delivery,
-// and a broker checks for expired leases only at intervals.
+// Slack returns the tolerance that a probe allows when it measures a duration d, such as a
+// lease. A lease starts before the delivery arrives, and a broker checks for expired leases only
+// at intervals.
 func Slack(d time.Duration) time.Duration { return d/4 + 250*time.Millisecond }
 
-// LongWait is how long a probe waits in real time for something that must happen. It is
-// generous, because a busy machine is slow but not wrong.
+// LongWait returns how long a probe waits, in real time, for an event that it expects. It is
+// generous, so that a busy machine doesn't cause a wrong answer.
 func (b *Bench) LongWait() time.Duration { return 10 * b.Patience() }
 
-// Attempts is how often an experiment is tried if the machine is too slow for it.
+// Attempts is the maximum number of times that a probe tries an experiment which a slow machine
+// can spoil.
 const Attempts = 4
 
 // Patience is how long a probe waits for a message before it concludes that there is none.

@@ -19,11 +19,11 @@ import (
 
 // Consumer holds one message and can be killed or frozen at any step.
 type Consumer interface {
-	// Receive takes one message. Its effect is applied only by a call of Effect.
+	// Receive receives one message, but doesn't apply its effect. Effect does that.
 	Receive(ctx context.Context) (id string, err error)
 	Effect(ctx context.Context) error
-	// Reach applies the effect through the bench's stores, and pauses at step. Finish lets
-	// it run to completion.
+	// Reach starts to apply the effect through the bench's dedup stores, and pauses at step.
+	// Finish resumes it and waits for it to complete.
 	Reach(ctx context.Context, step target.Step) error
 	Finish(ctx context.Context) error
 	Ack(ctx context.Context) (broker.Outcome, error)
@@ -34,14 +34,16 @@ type Consumer interface {
 	Thaw()
 }
 
-// CanCrash reports whether a consumer can really be killed or frozen: it is a process, or
-// the broker's clock is manual, so that an abandoned consumer does nothing.
+// CanCrash reports whether the probe can kill or freeze a consumer realistically. That is true
+// if consumers run as child processes. It is also true if the broker has a manual clock, because
+// an abandoned consumer then does nothing in the background.
 func (b *Bench) CanCrash() bool {
 	return b.Instance.Advance != nil || b.Instance.URL != "" && worker.Ready.Load()
 }
 
-// StartConsumer starts a consumer in a child process if the instance has a URL, and
-// otherwise models it in this process.
+// StartConsumer starts a consumer in a child process. If the instance has no URL or the program
+// doesn't call RunIfWorker, it simulates the consumer in this process instead. If unfenced is
+// true, the consumer's late settles reach the broker; see [Bench.Unfenced].
 func (b *Bench) StartConsumer(ctx context.Context, name string, unfenced bool) (Consumer, error) {
 	if b.Instance.URL == "" || !worker.Ready.Load() {
 		return b.ModelledConsumer(ctx, name, unfenced)
@@ -50,7 +52,8 @@ func (b *Bench) StartConsumer(ctx context.Context, name string, unfenced bool) (
 		Mutant: mutants.NameOf(b.Mutant)})
 }
 
-// StartWorker starts a worker, with the stores that the bench has opened.
+// StartWorker starts a child process that runs a consumer or pipeline, and waits until it is
+// ready. A consumer uses the dedup stores that the bench has opened.
 func (b *Bench) StartWorker(ctx context.Context, name string, s worker.Spec) (*Process, error) {
 	if s.Pipeline == nil { // a pipeline has its own store
 		s.Stores = b.storeSpecs()
@@ -70,7 +73,8 @@ func (b *Bench) StartWorker(ctx context.Context, name string, s worker.Spec) (*P
 	return w, nil
 }
 
-// Process is the parent's side of a worker. It records what the worker does.
+// Process controls a worker, which is a child process that runs a consumer or pipeline. It
+// records the worker's actions in the history.
 type Process struct {
 	bench  *Bench
 	name   string
@@ -91,6 +95,7 @@ func (w *Process) read(line []byte) {
 	}
 }
 
+// Next waits for the worker's next event. It returns an error unless that event is named want.
 func (w *Process) Next(ctx context.Context, want string) (worker.Event, error) {
 	// The next message may still be leased to a killed consumer, so allow for the lease or
 	// session.
@@ -109,6 +114,7 @@ func (w *Process) Next(ctx context.Context, want string) (worker.Event, error) {
 	}
 }
 
+// Send sends a command to the worker, and waits for the event named want.
 func (w *Process) Send(ctx context.Context, command, want string) (worker.Event, error) {
 	if err := w.child.Send(command); err != nil {
 		return worker.Event{}, fmt.Errorf("%s: %w", w.name, err)
@@ -163,7 +169,7 @@ func (w *Process) Thaw() {
 	w.child.Thaw()
 }
 
-// End kills the process and waits until it is gone. It may be called again.
+// End kills the process and waits until it has exited. Further calls do nothing.
 func (w *Process) End() {
 	if !w.quit.Swap(true) {
 		close(w.killed)
@@ -172,17 +178,18 @@ func (w *Process) End() {
 	}
 }
 
-// modelled is a consumer in this process. Killing or freezing it only means that the
+// modelled simulates a consumer in this process. Killing or freezing it only means that the
 // probe stops using it.
 type modelled struct {
 	bench *Bench
 	name  string
 	r     broker.Receiver
 	d     broker.Delivery
-	store *Process // applies effects through the bench's stores; nil if there are none
+	store *Process // a child process that applies effects through the dedup stores; nil without stores
 }
 
-// ModelledConsumer starts a consumer in this process. Killing or freezing it abandons it.
+// ModelledConsumer starts a simulated consumer in this process. Killing or freezing it only
+// means that the probe stops using it.
 func (b *Bench) ModelledConsumer(ctx context.Context, name string, unfenced bool) (Consumer, error) {
 	c, err := b.Conn(ctx)
 	if err != nil {
@@ -277,8 +284,9 @@ func (m *modelled) Finish(ctx context.Context) error {
 	return m.store.Finish(ctx)
 }
 
-// stopped records a kill, freeze or thaw, and applies it to the process that runs the
-// consumer's stores.
+// stopped records a simulated kill, freeze or thaw in the history. A simulated consumer calls
+// its dedup stores from a real child process, m.store. If it has that process, signal is applied
+// to it.
 func (m *modelled) stopped(how string, process func(*Process)) {
 	m.bench.History.Add(report.Consumer, how, "", "%s, modelled", m.name)
 	if m.store != nil {

@@ -9,10 +9,10 @@ import (
 	"github.com/onceline/onceline/broker"
 )
 
-// Copies drains a subscription and returns how often each ID was delivered. It publishes a
-// marker, and acks everything until the marker has arrived and nothing more follows. The
-// marker can overtake other messages, so Copies waits longer while one of expected is
-// missing.
+// Copies drains a subscription and returns how often each ID was delivered. To find the end, it
+// publishes a sentinel message. It then acks all deliveries until the sentinel has arrived and
+// nothing more follows. The sentinel can overtake other messages, so Copies waits longer if a
+// message in expected is still missing.
 func (b *Bench) Copies(ctx context.Context, p broker.Publisher, r broker.Receiver, expected ...broker.Message) (map[string]int, error) {
 	copies := map[string]int{}
 	all := func() bool {
@@ -22,8 +22,9 @@ func (b *Bench) Copies(ctx context.Context, p broker.Publisher, r broker.Receive
 	return copies, err
 }
 
-// Drain is [Bench.Copies] with callbacks. each gets every delivery but the marker, and
-// complete reports whether all expected messages have arrived.
+// Drain receives and acks all messages of a subscription, and calls each for every delivery. To
+// find the end, it publishes a sentinel message, which it doesn't pass to each. After the
+// sentinel, Drain waits longer for further messages as long as complete returns false.
 func (b *Bench) Drain(ctx context.Context, p broker.Publisher, r broker.Receiver, each func(d *broker.Delivery), complete func() bool) error {
 	last, came, others := b.Message(), false, 0
 	if _, err := b.MustPublish(ctx, p, last); err != nil {

@@ -18,8 +18,8 @@ type Endpoints struct {
 	Rcv  broker.Receiver
 }
 
-// Setup creates the probe's entity and opens its endpoints. change, if not nil, adds
-// settings.
+// Setup creates the probe's entity, and opens a publisher and a receiver for it. If change is
+// not nil, it is called first to modify the entity's settings.
 func (b *Bench) Setup(ctx context.Context, change func(*broker.Entity)) (Endpoints, error) {
 	c, err := b.Ensure(ctx, change)
 	if err != nil {
@@ -47,7 +47,7 @@ func (b *Bench) CountCopies(ctx context.Context, e Endpoints, m broker.Message) 
 	return copies[m.ID], err
 }
 
-// AnswerForCount turns how often a message was stored into an answer.
+// AnswerForCount returns Lost, Once or Twice for a message that was stored n times.
 func AnswerForCount(n int) boundary.Answer {
 	switch n {
 	case 0:
@@ -125,8 +125,8 @@ func (b *Bench) tryReopen(ctx context.Context) (Endpoints, error) {
 	return Endpoints{c, p, r}, err
 }
 
-// SetupPublisher is [Bench.Setup] without a receiver, for probes whose consumers connect
-// by themselves.
+// SetupPublisher is like [Bench.Setup], but opens no receiver. It is for probes whose consumers
+// open their own connections.
 func (b *Bench) SetupPublisher(ctx context.Context, change func(*broker.Entity)) (broker.Publisher, error) {
 	c, err := b.Ensure(ctx, change)
 	if err != nil {
@@ -135,8 +135,9 @@ func (b *Bench) SetupPublisher(ctx context.Context, change func(*broker.Entity))
 	return b.Publisher(ctx, c)
 }
 
-// CheckAlive sends a message to r, to show that r works. Call it before you conclude that
-// another message never arrives: the broker might just be down.
+// CheckAlive publishes a sentinel message and waits until r receives it. It acks every delivery
+// up to the sentinel. Call it before you conclude that another message never arrives, because
+// the broker might just be down.
 func (b *Bench) CheckAlive(ctx context.Context, p broker.Publisher, r broker.Receiver) error {
 	m := b.Message()
 	if _, err := b.MustPublish(ctx, p, m); err != nil {
@@ -153,9 +154,9 @@ func (b *Bench) CheckAlive(ctx context.Context, p broker.Publisher, r broker.Rec
 	}
 }
 
-// Redelivered reports whether r gets the nacked message id, and acks all that r gets.
-// Before it answers no, it waits for a later message, so that a slow machine does not look
-// like a loss.
+// Redelivered reports whether the nacked message id is redelivered to r. It acks every delivery.
+// Before it returns false, it publishes a sentinel message and waits for it, so that a slow
+// redelivery is not mistaken for a loss.
 func (b *Bench) Redelivered(ctx context.Context, p broker.Publisher, r broker.Receiver, id string) (bool, error) {
 	look := func(within time.Duration) (got string, err error) {
 		ds, err := b.Receive(ctx, r, 1, within)
@@ -181,7 +182,7 @@ func (b *Bench) Redelivered(ctx context.Context, p broker.Publisher, r broker.Re
 			return false, err
 		}
 		if got = d.ID; got == id {
-			return true, nil // the cleanup removes the marker message
+			return true, nil // the sentinel is deleted with the entity
 		}
 	}
 	got, err = look(b.Patience())
@@ -197,8 +198,9 @@ func (b *Bench) NewPublisher(ctx context.Context) (broker.Publisher, error) {
 	return b.Publisher(ctx, c)
 }
 
-// Overtake lets the lease or session of a frozen consumer end, and returns next's delivery
-// of the message id.
+// Overtake waits until the lease or session of a frozen consumer has expired and the broker
+// redelivers message id to the receiver next. It returns that delivery, or an error that wraps
+// [ErrNotOvertaken].
 func (b *Bench) Overtake(ctx context.Context, next broker.Receiver, lease time.Duration, id string) (broker.Delivery, error) {
 	bound := max(lease, b.Target.Session)
 	within := 2*bound + b.LongWait()
@@ -218,7 +220,8 @@ func (b *Bench) Overtake(ctx context.Context, next broker.Receiver, lease time.D
 	return ds[0], nil
 }
 
-// ErrNotOvertaken means that no other consumer got the message of a frozen one.
+// ErrNotOvertaken means that the message held by a frozen consumer was not redelivered to
+// another consumer.
 var ErrNotOvertaken = errors.New("the next consumer never got the message")
 
 // waitable is the longest lease that Redeliveries waits for in real time. With longer
@@ -226,8 +229,10 @@ var ErrNotOvertaken = errors.New("the next consumer never got the message")
 // connection's messages at once.
 const waitable = 3 * time.Second
 
-// Redeliveries lets leases end, reconnects, and returns how often each message is
-// delivered. A round trip first makes sure that unconfirmed settles have arrived.
+// Redeliveries finds the messages that the broker still considers unsettled, and returns how
+// often each ID is delivered. It first publishes and receives a sentinel message, which gives
+// unconfirmed settles time to reach the broker. It then waits for the leases to expire,
+// reconnects, and drains the subscription.
 func (b *Bench) Redeliveries(ctx context.Context, e Endpoints, lease time.Duration) (map[string]int, error) {
 	again := map[string]int{}
 	last := b.Message()

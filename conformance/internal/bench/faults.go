@@ -13,9 +13,10 @@ import (
 	"github.com/onceline/onceline/internal/sleep"
 )
 
-// Cut cuts the probe's connections. With Instance.Inject it injects a fault that closes
-// the connection of the next request of class op, so the caller must send requests until
-// the injection has a hit. Otherwise it closes all connections at once with Instance.Cut.
+// Cut breaks the probe's connections. If the instance has Inject, Cut injects a fault that
+// closes the connection of the next request of kind op. The caller must then send requests until
+// the injection's Hits is above zero. Otherwise Cut closes all connections at once, with
+// Instance.Cut.
 func (b *Bench) Cut(op target.FaultOp) (target.Injection, error) {
 	if b.Instance.Inject != nil {
 		return b.Inject(target.Fault{Op: op, Kind: target.CutRequest, Times: 1})
@@ -45,9 +46,9 @@ func (wereCut) WaitApplied(context.Context) error {
 	return errors.New("connections were cut; it is not known which requests the broker had applied")
 }
 
-// LostInSilence loses a publish request on an instance that can't inject faults into
-// single requests. It publishes m while the network is frozen, and cuts the connections
-// before it restores the network.
+// LostInSilence publishes m so that the request is lost. It is for instances that can't inject
+// faults into single requests. It publishes while the network holds all traffic, and cuts the
+// connections before it restores the network.
 func (b *Bench) LostInSilence(ctx context.Context, p broker.Publisher, m broker.Message) (r broker.Receipt, err error) {
 	carry, err := b.Silence(ctx)
 	if err != nil {
@@ -118,10 +119,13 @@ func (b *Bench) Others(ctx context.Context) error { return b.barrier.others(ctx)
 // take over a minute and a half.
 const repairWithin = 4 * time.Minute
 
-// Repair returns a function that undoes damage which later probes would notice. It runs
-// once: when the probe calls it, or else after the probe. It has its own timeout, because
-// the probe's may have passed. A second caller waits on a channel, because a lock would
-// stall a synctest bubble.
+// Repair registers mend, which undoes damage that would affect later probes, such as a stopped
+// broker. It returns a function that runs mend. If the probe doesn't call that function, the
+// bench calls it after the probe. mend runs only once, and has its own timeout because the
+// probe's context may have ended.
+//
+// A concurrent caller waits on a channel, because waiting for a mutex would stop virtual time in
+// a synctest bubble.
 func (b *Bench) Repair(ctx context.Context, mend func(context.Context) error) func() error {
 	var begun atomic.Bool
 	var err error
@@ -160,10 +164,11 @@ func (b *Bench) SetNetwork(ctx context.Context, n target.Network, note string, a
 	return carry, b.Instance.Network(n)
 }
 
-// SilenceTimeout is how long a call into a silent network may take.
+// SilenceTimeout is the timeout for a call that is made while the network holds all traffic.
 const SilenceTimeout = 500 * time.Millisecond
 
-// Struck waits until a fault has matched a request, and records that.
+// Struck waits until the injected fault has matched a request. It then records that the request
+// was dropped before it reached the broker.
 func (b *Bench) Struck(ctx context.Context, i target.Injection) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()

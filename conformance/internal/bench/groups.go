@@ -7,22 +7,24 @@ import (
 	"github.com/onceline/onceline/broker"
 )
 
-// Group returns the probe's entity with a portable group in place of its subscription.
+// Group returns the probe's entity, addressed by a consumer group (Entity.Group) instead of a
+// broker-specific subscription name.
 func Group(b *Bench, group string) broker.Entity {
 	e := b.WithLease(b.Entity)
-	e.Subscription, e.Group = "", group+"-"+b.Name // on Kafka a group spans topics
+	e.Subscription, e.Group = "", group+"-"+b.Name // the name must be unique, because a Kafka group spans topics
 	b.RelaxLease(&e)
 	return e
 }
 
-// GroupWithDeadLetters adds a dead-letter topic to Group.
+// GroupWithDeadLetters is like [Group], but the entity also has a dead-letter topic.
 func GroupWithDeadLetters(b *Bench) broker.Entity {
 	e := Group(b, "billing")
 	e.DeadLetter = EntityOf(b.Instance, b.Name+"dlq").Topic
 	return e
 }
 
-// EnsureAll creates the entities, and returns a second connection that has seen no Ensure.
+// EnsureAll creates the entities on one connection, and returns a different connection. A probe
+// can thus show that the entities work without state that Ensure left in the client.
 func EnsureAll(ctx context.Context, b *Bench, es ...broker.Entity) (broker.Conn, error) {
 	admin, err := b.Conn(ctx)
 	if err != nil {

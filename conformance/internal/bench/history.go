@@ -23,7 +23,7 @@ const maxEvents = 2000
 
 func newHistory() *History { return &History{start: time.Now(), max: maxEvents} }
 
-// Add records an event. The time is monotonic, since the probe's start.
+// Add records an event whose note is formatted as by fmt.Sprintf.
 func (h *History) Add(actor report.Actor, kind, id, format string, args ...any) {
 	note := format
 	if len(args) > 0 {
@@ -44,7 +44,7 @@ func (h *History) Record(e report.Event) {
 	h.events = append(h.events, e)
 }
 
-// Now returns the seconds since the probe's start, which is how events are timed.
+// Now returns the seconds since the probe's start. Event.At uses the same clock.
 func (h *History) Now() float64 { return time.Since(h.start).Seconds() }
 
 // Events returns a copy of what was recorded so far.

@@ -36,11 +36,11 @@ type Need uint8
 // The needs, which can be combined with |.
 const (
 	NeedFault   Need = 1 << iota // Instance.Inject, for faults in single requests
-	NeedCut                      // Instance.Inject, or else Instance.Cut on an instance of its own
-	NeedLoss                     // Instance.Inject, or else Cut and Network on an instance of its own
-	NeedRestart                  // Instance.Restart, on an instance of its own
-	NeedKill                     // Instance.Kill, on an instance of its own
-	NeedNetwork                  // Instance.Network, on an instance of its own
+	NeedCut                      // Instance.Inject, or else Instance.Cut while no other probe uses the instance
+	NeedLoss                     // Instance.Inject, or else Cut and Network while no other probe uses the instance
+	NeedRestart                  // Instance.Restart, which disrupts other probes on the instance
+	NeedKill                     // Instance.Kill, which disrupts other probes on the instance
+	NeedNetwork                  // Instance.Network, which disrupts other probes on the instance
 	NeedLeader                   // Instance.KillLeader and Settler, while no other probe runs
 	NeedQuiet                    // the probe puts load on the broker, so it runs alone on a shared server
 )
@@ -56,8 +56,9 @@ func (n Need) Disturbs(i *target.Instance) bool {
 // which they run.
 var BarrierNeeds = []Need{NeedRestart, NeedKill}
 
-// BarrierNeed returns the probe's need from [BarrierNeeds] if that is its only need apart
-// from NeedFault, and 0 otherwise.
+// BarrierNeed returns NeedRestart or NeedKill if the probe can share that action with other
+// probes through a [Barrier], and 0 otherwise. A probe can share it if it has no other need
+// except NeedFault.
 func (n Need) BarrierNeed() Need {
 	for _, one := range BarrierNeeds {
 		if n&^NeedFault == one {

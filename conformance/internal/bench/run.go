@@ -13,8 +13,8 @@ import (
 	"github.com/onceline/onceline/conformance/report"
 )
 
-// Results returns a copy of what the probe has recorded. A stuck probe may still be
-// running.
+// Results returns a copy of the probe's findings and evidence. It returns no findings if the
+// probe timed out. It may be called while a stuck probe is still running.
 func (b *Bench) Results() (map[boundary.Claim]Finding, report.Evidence) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -25,8 +25,8 @@ func (b *Bench) Results() (map[boundary.Claim]Finding, report.Evidence) {
 	return maps.Clone(b.findings), evidence
 }
 
-// concluded returns a probe's final error. If ctx has ended, it discards the findings,
-// because the probe may have mistaken its own timeout for the broker's silence.
+// concluded returns a probe's final error. If ctx has ended, it discards the findings, because
+// the probe may have mistaken its own timeout for a missing response or message.
 func (b *Bench) concluded(ctx context.Context, err error) error {
 	if ctx.Err() == nil {
 		return err
@@ -128,7 +128,8 @@ func (b *Bench) RunProbe(ctx context.Context, needs Need, claims []boundary.Clai
 		}
 	}
 	err = b.concluded(ctx, err)
-	// A probe may have to wait for four leases or sessions.
+	// If the timeout is shorter than four leases or sessions, which a probe may have to wait
+	// for, suggest a longer one.
 	if held := max(b.Target.Lease, b.Target.Session); errors.Is(err, overdue) && b.Instance.Advance == nil && timeout < 4*held {
 		return fmt.Errorf("%w; this broker waits %s for a consumer, which may need a timeout of %s", err, held, 10*held)
 	}

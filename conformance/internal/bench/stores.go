@@ -24,8 +24,9 @@ type Store struct {
 // Label returns the store's kind and database, for display.
 func (s *Store) Label() string { return s.Kind + " on " + s.Name }
 
-// OpenStores creates and opens the target's available stores of one kind. If there are
-// none, why explains that. own means that the probe kills or freezes the stores' process.
+// OpenStores creates and opens the target's available dedup stores of one kind. If it opens
+// none, why is the reason. Set own if the probe will kill or freeze the process that calls the
+// stores, which requires a worker process.
 func (b *Bench) OpenStores(ctx context.Context, kind string, own bool) (why string, err error) {
 	opened := 0
 	for _, s := range b.Target.Stores {
@@ -89,9 +90,11 @@ func (b *Bench) CloseStores() {
 	}
 }
 
-// Apply applies the effect of d through the store. It retries after ErrAgain until enough
-// returns true or worker.RetryFor has passed. If the last attempt timed out, the error
-// doesn't match ErrAgain, because a slow store proves nothing about the effect.
+// Apply applies the effect of d through the store. After ErrAgain it retries, until enough
+// returns true or worker.RetryFor has passed. enough may be nil.
+//
+// If the last attempt timed out, the returned error doesn't wrap ErrAgain. A store that is
+// merely slow must fail the probe, and not count as having postponed the effect.
 func (s Store) Apply(ctx context.Context, d *broker.Delivery, enough func() bool) error {
 	for deadline := time.Now().Add(worker.RetryFor); ; {
 		err := s.Guard.Apply(ctx, d.Message, d.Position, func(target.Step) {})
@@ -107,8 +110,8 @@ func (s Store) Apply(ctx context.Context, d *broker.Delivery, enough func() bool
 	}
 }
 
-// ApplyEffect applies the effect of d without a store and through each open store. It
-// retries a store that returns ErrAgain, and keeps the message in flight meanwhile.
+// ApplyEffect applies the effect of d once without deduplication, and once through each open
+// dedup store. If a store returns ErrAgain, it retries without settling the message.
 func (b *Bench) ApplyEffect(ctx context.Context, d *broker.Delivery, who string) error {
 	b.Effect(d.ID, who)
 	for _, s := range b.Stores {

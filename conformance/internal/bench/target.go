@@ -16,7 +16,8 @@ func CloseInstance(ctx context.Context, i *target.Instance) error {
 	return i.Close(ctx)
 }
 
-// Basis returns whether t's findings are measured or modelled.
+// Basis returns report.Measured if t is the vendor's own server, and report.Modelled if it is an
+// emulator.
 func Basis(t *target.Target) report.Basis {
 	if t.Real {
 		return report.Measured
@@ -24,7 +25,8 @@ func Basis(t *target.Target) report.Basis {
 	return report.Modelled
 }
 
-// EntityOf returns the instance's entity for a unique name.
+// EntityOf returns a topic and subscription whose names are derived from name, in the form that
+// the instance's broker requires.
 func EntityOf(i *target.Instance, name string) broker.Entity {
 	if i.Entity != nil {
 		return i.Entity(name)
@@ -32,7 +34,8 @@ func EntityOf(i *target.Instance, name string) broker.Entity {
 	return broker.Entity{Topic: name, Subscription: name + "/" + name}
 }
 
-// Fit returns t adjusted to the running instance and its versions.
+// Fit returns a copy of t that is adjusted to the running instance. It selects the boundary for
+// the broker's actual version, clears Real if the instance is an emulator, and calls t.Fit.
 func Fit(t target.Target, found *target.Instance, versions map[string]string) target.Target {
 	t.Boundary = t.Boundary.At(versions[t.Broker])
 	t.Real = t.Real && !found.Model

@@ -13,8 +13,8 @@ import (
 // AllMutants returns the generic [Mutants] and the broker-specific ones.
 func AllMutants() []Mutant { return slices.Concat(Mutants(), brokerMutants()) }
 
-// MutantsOf returns the mutants for the named target, whose bugs are typical of that
-// broker. The suite imports no adapter, so each mutant is a wrapper of package driver's
+// MutantsOf returns the mutants whose bugs are typical of adapters for the named target's
+// broker. The suite imports no adapter, so each mutant is a wrapper around package driver's
 // interfaces.
 func MutantsOf(target string) []Mutant {
 	var of []Mutant
@@ -113,8 +113,8 @@ func believeConfirm(ctx context.Context, next driver.Publisher, ms []broker.Mess
 	}
 }
 
-// nackRefuses reports Refused for a message that the broker nacked. If the context has
-// ended, there was no response, and the receipt stays Unknown.
+// nackRefuses changes the verdict of a publish that the broker nacked from Unknown to Refused.
+// If the context has ended, there was no response, and the verdict stays Unknown.
 func nackRefuses(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
 	next.Publish(ctx, ms, rs)
 	for i := range rs {

@@ -32,8 +32,8 @@ func dropRepeats(ctx context.Context, next driver.Receiver, max int, out *driver
 	return err
 }
 
-// fetchAhead requests more messages than the caller did, and lets the extra leases run
-// out.
+// fetchAhead fetches more messages than the caller requested and discards the extra ones, whose
+// leases then expire.
 func fetchAhead(ctx context.Context, next driver.Receiver, max int, out *driver.Batch) error {
 	err := next.Receive(ctx, max+4, out)
 	out.Keep(max)
@@ -58,7 +58,7 @@ func ackDeadLetters(ctx context.Context, next driver.Receiver, ops []driver.Op) 
 	next.Settle(ctx, ops)
 }
 
-// leak neither closes the receiver nor releases its messages.
+// leak replaces Close. It neither closes the receiver nor releases its messages.
 func leak(context.Context, driver.Receiver) error { return nil }
 
 // forgetAttempts reports every delivery as the first attempt.
@@ -118,8 +118,8 @@ func lastFirst() func(context.Context, driver.Receiver, int, *driver.Batch) erro
 	}
 }
 
-// strand leaves its request running when the caller's context ends, and drops the
-// messages that it returns.
+// strand returns a Receive that leaves its request running when the caller's context ends.
+// Messages that the request returns later are dropped.
 func strand() func(context.Context, driver.Receiver, int, *driver.Batch) error {
 	var mu sync.Mutex
 	asking := map[driver.Receiver]chan struct{}{}
@@ -161,7 +161,7 @@ func strand() func(context.Context, driver.Receiver, int, *driver.Batch) error {
 	}
 }
 
-// hearNothing receives without the caller's context, and retries when the adapter gives up.
+// hearNothing ignores the caller's context in Receive, and retries after ErrUnavailable.
 func hearNothing(ctx context.Context, next driver.Receiver, max int, out *driver.Batch) error {
 	for {
 		if err := next.Receive(context.WithoutCancel(ctx), max, out); !errors.Is(err, broker.ErrUnavailable) {
@@ -176,7 +176,8 @@ func ignoreStart(o broker.ReceiverOptions) broker.ReceiverOptions {
 	return o
 }
 
-// lockSubscription lets a receiver receive only after the previous one has closed.
+// lockSubscription makes the subscription exclusive: a second receiver blocks in Receive until
+// the first has closed.
 func lockSubscription() mutation {
 	var mu sync.Mutex
 	var owner driver.Receiver

@@ -45,5 +45,5 @@ func headerAsID(m *broker.Message) {
 	}
 }
 
-// loseHeaders forgets the headers.
+// loseHeaders removes all headers.
 func loseHeaders(m *broker.Message) { m.Headers = nil }

@@ -9,8 +9,8 @@ import (
 	"github.com/onceline/onceline/broker/driver"
 )
 
-// The mutants in this file confuse deliveries. Each keeps its own record of the messages
-// in flight.
+// The mutants in this file settle the wrong delivery, or settle a delivery at the wrong time.
+// Each keeps its own list of the deliveries in flight.
 
 // hand is a delivery in flight and the token that settles it.
 type hand struct {
@@ -49,7 +49,7 @@ func (h *record) receive(ctx context.Context, next driver.Receiver, max int, out
 	return err
 }
 
-// take removes and returns the deliveries of r that want accepts.
+// take removes and returns those unsettled deliveries of r for which want returns true.
 func (h *record) take(r driver.Receiver, want func(hand) bool) []hand {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -156,8 +156,8 @@ func ackOnClose() mutation {
 }
 
 // settleByID stores settle tokens by message ID, for the whole process, so a redelivery
-// replaces the earlier token. It also removes each delivery's lease and epoch, which
-// disables the fence.
+// overwrites the earlier token. It also clears each delivery's lease and epoch, so that package
+// driver doesn't reject a late settle.
 func settleByID() mutation {
 	type lock struct {
 		r driver.Receiver
@@ -227,8 +227,8 @@ func settleByTag() mutation {
 	}
 }
 
-// keepOpen keeps handles valid after their assignment has ended, and reports Confirmed
-// instead of LeaseLost.
+// keepOpen keeps a delivery's handle valid after a rebalance has revoked its partition, and
+// reports Confirmed instead of LeaseLost.
 func keepOpen() mutation {
 	return mutation{
 		receive: func(ctx context.Context, next driver.Receiver, max int, out *driver.Batch) error {

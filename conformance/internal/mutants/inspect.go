@@ -11,12 +11,13 @@ import (
 	"github.com/onceline/onceline/broker/driver"
 )
 
-// inspectMutation changes the inspection operations. A nil field changes nothing.
+// inspectMutation holds the functions that break the adapter's Backlog, ScanDeadLetters and
+// Replay. A nil field changes nothing.
 type inspectMutation struct {
-	backlog func(e broker.Entity, b *broker.Backlog)                // changes the result
+	backlog func(e broker.Entity, b *broker.Backlog)                // modifies the result of Backlog
 	visited func(batch []broker.DeadLetteredMessage, remove []bool) // runs after Visit, and may change remove
 	listed  func(m *broker.DeadLetteredMessage)                     // runs before Visit
-	replay  func(o *broker.ReplayOptions, next func() error) error  // next calls the adapter with *o
+	replay  func(o *broker.ReplayOptions, next func() error) error  // replaces Replay; next calls the adapter with *o
 }
 
 func inspectMutants() []Mutant {
@@ -45,7 +46,8 @@ func inspectMutants() []Mutant {
 	}
 }
 
-// inspectMutantsOf returns the mutants that need a broker with a history.
+// inspectMutantsOf returns the inspection mutants that need a broker which retains acked
+// messages.
 func inspectMutantsOf() []Mutant {
 	return []Mutant{
 		{"replays-everything", "nats", inspecting, "It passes the replay's time in the wrong unit, so the whole history is delivered again.",

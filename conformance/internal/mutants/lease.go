@@ -11,7 +11,7 @@ import (
 
 // The mutants in this file misreport leases and nacks.
 
-// lie is the amount by which these mutants overstate a deadline.
+// lie is the time that these mutants add to the real end of a lease.
 const lie = 10 * time.Second
 
 // overstateLease reports a lease that ends later than the broker's.
@@ -68,8 +68,8 @@ func extendOnce() func(context.Context, driver.Receiver, []driver.Op) {
 	}
 }
 
-// prefetch requests one extra message and buffers it for the next call, while its lease
-// runs.
+// prefetch fetches one extra message and buffers it for the next Receive. The message's lease
+// keeps running in the buffer.
 func prefetch() func(context.Context, driver.Receiver, int, *driver.Batch) error {
 	var mu sync.Mutex
 	ahead := map[driver.Receiver][]hand{}

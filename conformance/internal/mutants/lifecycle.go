@@ -61,7 +61,7 @@ func republishOnClose() mutation {
 	}
 }
 
-// smallDeadLetters can't dead-letter a body of more than 64 KiB.
+// smallDeadLetters fails to dead-letter a message whose body is larger than 64 KiB.
 func smallDeadLetters(ctx context.Context, next driver.Receiver, ops []driver.Op) {
 	for i := range ops {
 		if s := ops[i].Settlement; s.Action == broker.DeadLetter && len(s.Delivery.Body) > 64<<10 {

@@ -1,5 +1,5 @@
-// Package mutants wraps adapters with deliberate bugs. Each mutant names the claim that
-// must detect it, which tests the probes themselves.
+// Package mutants wraps adapters to inject deliberate bugs. Each mutant names the claim whose
+// probe must detect the bug. Running the mutants therefore tests the probes themselves.
 package mutants
 
 import (
@@ -12,16 +12,16 @@ import (
 	"github.com/onceline/onceline/broker/driver"
 )
 
-// Mutant is an adapter with a deliberate bug of a kind that could be written by mistake.
-// The claim that it violates must detect it.
+// Mutant is an adapter with a deliberate, realistic bug. The probe of the claim that the bug
+// violates must detect it.
 type Mutant struct {
 	Name  string
 	On    string // the target whose adapter it breaks; "" for a generic mutant
 	Layer string // "publish", "receive", "settle", "transact" or "inspect"
-	Does  string // what is wrong with it, in a sentence
+	Does  string // a sentence that describes the bug
 	Claim boundary.Claim
-	// Answer is what the claim's probe observes on the mutant. A generic mutant runs on the
-	// reference implementation.
+	// Answer is the answer that the claim's probe observes on the mutant. For a generic mutant,
+	// it applies to the in-memory reference adapter.
 	Answer boundary.Answer
 	broken mutation
 }
@@ -68,7 +68,7 @@ type mutantConn struct {
 	m mutation
 }
 
-// Now is the adapter's clock, if it has one.
+// Now returns the time on the adapter's clock, or the real time if the adapter has no clock.
 func (c *mutantConn) Now() time.Time {
 	if clock, ok := c.Conn.(driver.Clock); ok {
 		return clock.Now()

@@ -14,7 +14,7 @@ import (
 
 // The mutants in this file publish incorrectly or misreport the outcome of a publish.
 
-// newIDs gives each attempt an ID of its own.
+// newIDs gives each publish attempt a different dedup ID, by changing Message.Copy.
 func newIDs() func(context.Context, driver.Publisher, []broker.Message, []broker.Receipt) {
 	var mu sync.Mutex
 	n := 0
@@ -50,7 +50,8 @@ func loseCopies(ctx context.Context, next driver.Publisher, ms []broker.Message,
 	next.Publish(ctx, own, rs)
 }
 
-// calledInstead replaces the verdict is with the verdict said in each receipt.
+// calledInstead returns a Publish that misreports one verdict. If a receipt's verdict equals
+// actual, it is replaced by reported.
 func calledInstead(is, said broker.Verdict) func(context.Context, driver.Publisher, []broker.Message, []broker.Receipt) {
 	return func(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
 		next.Publish(ctx, ms, rs)
@@ -65,7 +66,8 @@ func calledInstead(is, said broker.Verdict) func(context.Context, driver.Publish
 	}
 }
 
-// errorInstead replaces one kind of error in the receipts by another.
+// errorInstead returns a Publish that misreports one kind of error. If a receipt's error matches
+// actual, it is replaced by reported.
 func errorInstead(is, reported error) func(context.Context, driver.Publisher, []broker.Message, []broker.Receipt) {
 	return func(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
 		next.Publish(ctx, ms, rs)
@@ -77,7 +79,7 @@ func errorInstead(is, reported error) func(context.Context, driver.Publisher, []
 	}
 }
 
-// backwards sends the last message of a batch first.
+// backwards publishes a batch in reverse order.
 func backwards(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
 	own, answers := slices.Clone(ms), make([]broker.Receipt, len(ms))
 	slices.Reverse(own)
@@ -105,8 +107,8 @@ func smearRefusal(ctx context.Context, next driver.Publisher, ms []broker.Messag
 	}
 }
 
-// believeStatus reports Stored for a batch's refused messages if any message succeeded,
-// like an adapter that ignores the response's list of failures.
+// believeStatus changes a batch's Refused receipts to Stored if any other message of the batch
+// succeeded. It imitates an adapter that ignores the response's list of failed entries.
 func believeStatus(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
 	next.Publish(ctx, ms, rs)
 	if !slices.ContainsFunc(rs, func(r broker.Receipt) bool { return r.Verdict.OK() }) {
@@ -149,7 +151,8 @@ func emptyAsNull(m *broker.Message) {
 // keyInID makes the message's key part of its dedup ID.
 func keyInID(m *broker.Message) { m.Copy += m.Key }
 
-// idsOfSession makes dedup IDs specific to one publisher, like sequence numbers.
+// idsOfSession makes each dedup ID specific to its publisher, as a per-producer sequence number
+// would be.
 func idsOfSession() func(context.Context, driver.Publisher, []broker.Message, []broker.Receipt) {
 	var mu sync.Mutex
 	sessions := map[driver.Publisher]int{}
@@ -165,7 +168,7 @@ func idsOfSession() func(context.Context, driver.Publisher, []broker.Message, []
 	}
 }
 
-// idFromBody dedups by the body's hash, and carries the ID in a header.
+// idFromBody uses the body's hash as the dedup ID, and carries the real ID in a header.
 func idFromBody() mutation {
 	const carrier = "message-id"
 	return mutation{

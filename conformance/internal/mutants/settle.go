@@ -83,7 +83,8 @@ func smearSettlement(ctx context.Context, next driver.Receiver, ops []driver.Op)
 	}
 }
 
-// leaveOpen marks every settle as having had no effect, which leaves its handle open.
+// leaveOpen marks every settle as not sent (Op.Untouched), so that package driver lets a second
+// settle of the same delivery through.
 func leaveOpen(ctx context.Context, next driver.Receiver, ops []driver.Op) {
 	next.Settle(ctx, ops)
 	for i := range ops {
@@ -91,7 +92,8 @@ func leaveOpen(ctx context.Context, next driver.Receiver, ops []driver.Op) {
 	}
 }
 
-// forgetConfirmed leaves an acked handle open, and reports LeaseLost for a second ack.
+// forgetConfirmed marks a confirmed ack as not sent (Op.Untouched), and reports LeaseLost when
+// the delivery is settled again.
 func forgetConfirmed(ctx context.Context, next driver.Receiver, ops []driver.Op) {
 	for i := range ops {
 		if ops[i].Token.Ref == nil {
@@ -180,7 +182,8 @@ func settleUnseen(ctx context.Context, next driver.Receiver, ops []driver.Op) {
 	go next.Settle(context.WithoutCancel(ctx), own)
 }
 
-// stateInstead replaces the state is with the state said in each outcome.
+// stateInstead returns a Settle that misreports one state. If an outcome's state equals actual,
+// it is replaced by reported.
 func stateInstead(is, said broker.State) func(context.Context, driver.Receiver, []driver.Op) {
 	return func(ctx context.Context, next driver.Receiver, ops []driver.Op) {
 		next.Settle(ctx, ops)

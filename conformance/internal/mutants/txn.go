@@ -11,7 +11,7 @@ import (
 	"github.com/onceline/onceline/broker/driver"
 )
 
-// txnMutants break the transactions of any adapter that has them.
+// txnMutants returns the mutants that break the transactions of any adapter that has them.
 func txnMutants() []Mutant {
 	return []Mutant{
 		{"acks-beside-the-transaction", "", transacting, "It acks an input immediately, outside the transaction.",
@@ -73,7 +73,7 @@ func (c transactingMutant) OpenTransactor(ctx context.Context, id string, o brok
 	return &mutantTransactor{t, c.mutantConn}, nil
 }
 
-// RecoverTransaction calls the adapter's, if it implements driver.Recovering.
+// RecoverTransaction implements driver.Recovering if the adapter does.
 func (c transactingMutant) RecoverTransaction(ctx context.Context, token []byte, commit bool) broker.Outcome {
 	if r, ok := c.Conn.(driver.Recovering); ok {
 		return r.RecoverTransaction(ctx, token, commit)
@@ -108,7 +108,7 @@ type mutantTransaction struct {
 	acks []keptAck
 }
 
-// keptAck is an ack that a mutant has kept for later.
+// keptAck is an ack that a mutant has deferred until the transaction ends.
 type keptAck struct {
 	r driver.Receiver
 	s broker.Settlement
@@ -140,7 +140,7 @@ func (x *mutantTransaction) Abort(ctx context.Context) error {
 	return x.m.abort(ctx, x)
 }
 
-// ack sends the acks that settleLater kept.
+// ack sends the deferred acks, outside the transaction.
 func (x *mutantTransaction) ack(ctx context.Context) {
 	x.mu.Lock()
 	acks := x.acks
@@ -161,7 +161,7 @@ func settleBeside(ctx context.Context, _ *mutantTransaction, r driver.Receiver, 
 	}
 }
 
-// settleLater keeps acks for the end of the transaction.
+// settleLater doesn't send the acks, but stores them in x and reports Pending.
 func settleLater(_ context.Context, x *mutantTransaction, r driver.Receiver, ops []driver.Op) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -189,7 +189,8 @@ func ackAndAbort(ctx context.Context, x *mutantTransaction) error {
 	return x.Transaction.Abort(ctx)
 }
 
-// unknownInstead replaces the Unknown outcome of a commit with the state said.
+// unknownInstead returns a Commit that, if the commit's response is lost, returns the given
+// state instead of Unknown.
 func unknownInstead(said broker.State) func(context.Context, *mutantTransaction) broker.Outcome {
 	return func(ctx context.Context, x *mutantTransaction) broker.Outcome {
 		o := x.Transaction.Commit(ctx)

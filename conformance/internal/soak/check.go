@@ -13,17 +13,18 @@ import (
 	"github.com/onceline/onceline/conformance/target"
 )
 
-// soakCopy is one stored copy of a message, as far as positions tell them apart.
+// soakCopy identifies one stored copy of a message. Two copies can be told apart only if the
+// broker gives them different positions.
 type soakCopy struct {
 	id       string
 	position broker.Position
 }
 
-// soakMessage is the tally for one message of a history.
+// soakMessage counts the publish attempts, receipts, deliveries and acks of one message.
 type soakMessage struct {
 	id        string
 	attempts  int
-	good      broker.Verdict // verdict of its first successful receipt; Unknown until then
+	good      broker.Verdict // the verdict of the first successful receipt; Unknown until then
 	goodAt    time.Duration
 	refused   int
 	received  bool
@@ -32,8 +33,9 @@ type soakMessage struct {
 	sent      bool
 }
 
-// soakOverlap is how long after a confirmed ack a delivery can still count as sent before
-// the ack. It applies only to a Receive that was called before the confirmation.
+// soakOverlap is a grace period after an ack is confirmed. If a Receive was already waiting, a
+// delivery within this period may have left the broker before the ack arrived. It doesn't count
+// as a redelivery after the ack.
 const soakOverlap = time.Second
 
 // CheckSoak implements conformance.CheckSoak, which lists the rules.
@@ -148,7 +150,7 @@ func (t *soakTally) delivery(m *soakMessage, e target.SoakEvent) {
 	}
 }
 
-// sum counts the messages, after the last event.
+// sum computes the totals. Call it after the last event.
 func (t *soakTally) sum() {
 	s := &t.soak
 	s.Published = len(t.order)
@@ -179,7 +181,7 @@ func (t *soakTally) sum() {
 		}
 	}
 	s.Lost, s.Unresolved = len(t.lost), len(t.unresolved)
-	if s.Unresolved > 0 { // those publishers waited until the end
+	if s.Unresolved > 0 { // some publishers got no receipt until the end of the soak
 		s.GapSeconds = max(s.GapSeconds, s.Seconds-t.last.Seconds())
 	}
 	if t.last > t.first {
@@ -187,7 +189,7 @@ func (t *soakTally) sum() {
 	}
 }
 
-// broken describes the results that contradict the boundary.
+// broken returns a description of each result that contradicts the declared boundary.
 func (t *soakTally) broken(h target.SoakHistory, b boundary.Boundary) []string {
 	var found []string
 	add := func(ids []string, format string) {
@@ -209,7 +211,7 @@ func (t *soakTally) broken(h target.SoakHistory, b boundary.Boundary) []string {
 	return found
 }
 
-// open describes the results that are inconclusive.
+// open returns the reasons why the soak is inconclusive, if there are any.
 func (t *soakTally) open(h target.SoakHistory) []string {
 	var found []string
 	switch {
@@ -228,7 +230,7 @@ func (t *soakTally) open(h target.SoakHistory) []string {
 	return append(found, h.Trouble...)
 }
 
-// kept describes what a passed soak has shown.
+// kept returns the reason text for a soak that passed.
 func kept(s *report.Soak) string {
 	text := fmt.Sprintf("all %d with a successful receipt arrived", s.Stored+s.Duplicates)
 	switch {
@@ -250,7 +252,7 @@ func kept(s *report.Soak) string {
 	return text
 }
 
-// some lists the first five IDs.
+// some joins the first five IDs with commas.
 func some(ids []string) string {
 	const most = 5
 	if len(ids) <= most {

@@ -84,8 +84,8 @@ func closeCluster(ctx context.Context, i *target.ClusterInstance) error {
 	return i.Close(ctx)
 }
 
-// skipAll returns a result with verdict v for each of a cluster's soaks, none of which
-// ran.
+// skipAll returns the results for a cluster whose soaks could not run. Each has the verdict v
+// and the reason why.
 func skipAll(c *target.Cluster, o target.SoakOptions, v report.Verdict, why string) []report.Soak {
 	var all []report.Soak
 	for n, name := range c.Disturbances {

@@ -8,7 +8,7 @@ import (
 	"github.com/onceline/onceline/conformance/target"
 )
 
-// soakLog collects a history. It is safe for concurrent use.
+// soakLog records the events, notes and errors of a soak. It is safe for concurrent use.
 type soakLog struct {
 	begin time.Time
 
@@ -24,10 +24,11 @@ type soakError struct {
 	times       int
 }
 
-// soakErrors bounds how many different failures are kept.
+// soakErrors is the maximum number of distinct error texts that a soak records.
 const soakErrors = 12
 
-// soakSentences limits the number of a soak's notes and problems.
+// soakSentences is the maximum length of SoakHistory.Notes and of SoakHistory.Trouble, not
+// counting the notes about errors.
 const soakSentences = 40
 
 func newSoakLog(messages int) *soakLog {
@@ -54,8 +55,8 @@ func (l *soakLog) drained() {
 	l.history.Drained = true
 }
 
-// electing records the time of a forced election. The queue must be drained again before
-// a message counts as missing.
+// electing records the time of a forced leader election. It clears Drained, because the queue
+// must be drained again before a message counts as lost.
 func (l *soakLog) electing() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -64,6 +65,7 @@ func (l *soakLog) electing() {
 
 func (l *soakLog) note(sentence string) { l.keep(&l.history.Notes, sentence) }
 
+// trouble records a step that the soak could not complete, which makes it inconclusive.
 func (l *soakLog) trouble(sentence string) { l.keep(&l.history.Trouble, sentence) }
 
 func (l *soakLog) keep(where *[]string, sentence string) {
@@ -95,7 +97,7 @@ func (l *soakLog) failed(call string, err error) {
 	}
 }
 
-// end returns the history.
+// end returns the history, after adding the soak's duration and a note for each distinct error.
 func (l *soakLog) end() target.SoakHistory {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -11,7 +11,8 @@ import (
 	"github.com/onceline/onceline/conformance/target"
 )
 
-// publish runs one publisher, which two goroutines share.
+// publish publishes the batches of q through one publisher, which two goroutines share. It
+// returns when q is exhausted or ctx ends. name identifies the publisher in the notes.
 func (s *soak) publish(ctx context.Context, what string, q *soakQueue, pace *soakPace) {
 	h := &soakHandle[broker.Publisher]{soak: s, what: what,
 		of: func(ctx context.Context, c broker.Conn) (broker.Publisher, error) {
@@ -78,8 +79,8 @@ func (s *soak) send(ctx context.Context, h *soakHandle[broker.Publisher], q *soa
 	}
 }
 
-// soakHandle is a publisher or receiver that is reopened, on a new connection, after
-// failing for soakReopen.
+// soakHandle holds a publisher or receiver. If all its calls fail for reopenAfter, it is
+// reopened on a new connection.
 type soakHandle[H interface{ Close(context.Context) error }] struct {
 	soak *soak
 	what string
@@ -90,7 +91,7 @@ type soakHandle[H interface{ Close(context.Context) error }] struct {
 	conn   broker.Conn
 	handle H
 	epoch  int       // incremented at each reopen
-	failed time.Time // when the current run of failures began; zero if there is none
+	failed time.Time // when the current series of failures began; zero if the last call succeeded
 	stale  bool      // must be reopened
 }
 
@@ -153,8 +154,9 @@ func (h *soakHandle[H]) shut(ctx context.Context) {
 	}
 }
 
-// used records the result of a call that started at began. It marks the handle as stale
-// if it is closed or has been failing for soakReopen.
+// used records whether a call that started at began has succeeded. It marks the handle for
+// reopening if the handle is closed or has been failing for reopenAfter. It ignores a call from
+// an earlier epoch.
 func (h *soakHandle[H]) used(epoch int, began time.Time, well bool, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

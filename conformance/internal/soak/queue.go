@@ -10,8 +10,8 @@ import (
 	"github.com/onceline/onceline/broker"
 )
 
-// soakWitness is the ID prefix of the final marker messages. A marker's delivery shows
-// that the queue is drained.
+// soakWitness is the ID prefix of sentinel messages. A sentinel is published after all other
+// messages, so its delivery shows that the queue is drained.
 const soakWitness = "witness-"
 
 // soakQueue holds the messages that a soak publishes, and tracks their receipts and
@@ -29,7 +29,7 @@ type soakQueue struct {
 	moved   chan struct{}
 }
 
-// soakIDs returns the IDs of a soak's messages, without the markers.
+// soakIDs returns the IDs for a soak of n messages.
 func soakIDs(n int) []string {
 	ids := make([]string, n)
 	for i := range ids {
@@ -119,8 +119,8 @@ func (q *soakQueue) left() int {
 	return q.missing
 }
 
-// drained waits until the queue is complete, no new message has arrived for quiet, or ctx
-// ends. Publishing must have finished.
+// drained waits until every message with a successful receipt has been delivered. It gives up if
+// no new message arrives for the duration quiet, or if ctx ends. Publishing must have finished.
 func (q *soakQueue) drained(ctx context.Context, quiet time.Duration) {
 	timer := time.NewTimer(quiet)
 	defer timer.Stop()
@@ -136,13 +136,14 @@ func (q *soakQueue) drained(ctx context.Context, quiet time.Duration) {
 	}
 }
 
-// soakPace spreads the batches over the disturbance. The first quarter is sent before it
-// starts, and the last tenth is slowed down to last until its end.
+// soakPace paces the publishers, so that they are still publishing throughout the disturbance.
+// The first quarter of the batches is sent before the disturbance starts. The last tenth is sent
+// at a quarter of the rate, in case the disturbance lasts longer than expected.
 type soakPace struct {
 	batches int
 	every   time.Duration
-	begun   chan struct{} // closed when it is time for the disturbance
-	freed   chan struct{} // closed when it is over
+	begun   chan struct{} // closed when the disturbance should start
+	freed   chan struct{} // closed when the disturbance is over
 	once    sync.Once
 
 	mu    sync.Mutex
@@ -150,8 +151,8 @@ type soakPace struct {
 	next  time.Time
 }
 
-// soakLead is added to the disturbance's duration when the load is paced, for the time
-// before it starts.
+// soakLead is how much longer than the disturbance the publishing lasts. It allows for the
+// batches that are sent before the disturbance starts.
 const soakLead = time.Second
 
 func newSoakPace(batches int, lasts time.Duration) *soakPace {

@@ -26,8 +26,8 @@ func (s *soak) receiver(what string) *soakHandle[broker.Receiver] {
 		}}
 }
 
-// consume receives and acks until ctx ends. It then retries the unresolved acks for up to
-// soakCall.
+// consume runs consumer number n, which receives and acks until ctx ends. It then retries its
+// Unknown and Pending acks for up to callTimeout.
 func (s *soak) consume(ctx context.Context, n int) {
 	h := s.receiver(fmt.Sprintf("consumer %d", n))
 	defer h.close(ctx)
@@ -43,8 +43,8 @@ func (s *soak) consume(ctx context.Context, n int) {
 	}
 }
 
-// watch receives and acks until ctx ends. It closes came when the marker message witness
-// arrives.
+// watch receives and acks until ctx ends. It closes arrived when it receives the message whose
+// ID is sentinel.
 func (s *soak) watch(ctx context.Context, witness string, came chan<- struct{}) {
 	h := s.receiver("the last consumer")
 	defer h.close(ctx)
@@ -59,8 +59,8 @@ func (s *soak) watch(ctx context.Context, witness string, came chan<- struct{}) 
 	})
 }
 
-// receiveUntil receives and acks until ctx ends, and returns the acks that are still
-// unresolved.
+// receiveUntil receives and acks until ctx ends, and calls onDeliveries after each Receive. It
+// returns the acks whose outcome is still Unknown or Pending.
 func (s *soak) receiveUntil(ctx context.Context, h *soakHandle[broker.Receiver], took func([]broker.Delivery)) []unanswered {
 	var open []unanswered
 	var pause soakBackoff
@@ -108,8 +108,8 @@ func (s *soak) receive(ctx context.Context, r broker.Receiver, most int) ([]brok
 	return ds, err
 }
 
-// ack acks ds and retries the unresolved acks in open. It returns those that are still
-// unresolved.
+// ack acks ds, and retries the earlier acks in unresolved. It returns the acks whose outcome is
+// still Unknown or Pending and that are worth retrying.
 func (s *soak) ack(ctx context.Context, r broker.Receiver, ds []broker.Delivery, open []unanswered) []unanswered {
 	if len(ds)+len(open) == 0 {
 		return nil

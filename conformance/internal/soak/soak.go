@@ -33,7 +33,7 @@ const (
 	soakCall    = 3 * time.Second        // for a Publish, a Settle or a Close
 	soakOpen    = 10 * time.Second       // for opening a connection
 	soakWait    = 2 * time.Second        // for a Receive
-	soakReopen  = 6 * time.Second        // a handle that has only failed for this long is reopened
+	soakReopen  = 6 * time.Second        // a publisher or receiver whose calls all fail for this long is reopened
 	soakReady   = 30 * time.Second       // for the cluster to create the entity
 	soakPause   = 20 * time.Millisecond  // first pause after a failure; it doubles
 	soakLongest = 500 * time.Millisecond // longest such pause
@@ -41,7 +41,7 @@ const (
 	soakGrace   = 30 * time.Second // for calls to return after their context has ended
 )
 
-// soak is one run.
+// soak holds the state of one soak: one disturbance on one target.
 type soak struct {
 	target *target.Target
 	inst   *target.Instance
@@ -50,7 +50,7 @@ type soak struct {
 	entity broker.Entity
 	queue  *soakQueue
 
-	witnesses int // marker messages published so far
+	witnesses int // sentinel messages published so far
 }
 
 // Soak implements conformance.Soak.
@@ -96,7 +96,8 @@ func (s *soak) judged(d target.Disturbance) report.Soak {
 	return s.report(d, CheckSoak(s.log.end(), s.target.Boundary))
 }
 
-// report adds the target's details to the checker's result, and reports it as progress.
+// report returns r with the target's and the disturbance's details added. It also passes the
+// verdict to SoakOptions.Progress.
 func (s *soak) report(d target.Disturbance, r report.Soak) report.Soak {
 	r.Target, r.Broker, r.Disturbance = s.target.Name, s.target.Broker, d.Name
 	r.Versions, r.Basis = s.inst.Versions, bench.Basis(s.target)
@@ -106,7 +107,7 @@ func (s *soak) report(d target.Disturbance, r report.Soak) report.Soak {
 	return r
 }
 
-// tell records a step with its time, and reports it as progress.
+// tell adds a timestamped note to the history, and passes it to SoakOptions.Progress.
 func (s *soak) tell(d target.Disturbance, format string, args ...any) {
 	step := fmt.Sprintf("%.1f s: ", s.log.now().Seconds()) + fmt.Sprintf(format, args...)
 	s.log.note(step)
@@ -193,8 +194,8 @@ func (s *soak) run(ctx context.Context, d target.Disturbance) {
 	}
 }
 
-// elect forces a leader election, to see which of the missing messages a new leader
-// delivers.
+// elect forces a leader election and drains the queue again. Some brokers deliver a dead
+// consumer's messages only after the next election.
 func (s *soak) elect(ctx context.Context, d target.Disturbance) {
 	s.tell(d, "%d messages are missing, so the soak forces a leader election", s.queue.left())
 	s.log.electing()
@@ -212,9 +213,8 @@ func (s *soak) quiet() time.Duration {
 	return 5*time.Second + 2*max(s.target.Lease, s.target.Session)
 }
 
-// last publishes a marker and drains the queue with a new receiver. The marker must
-// arrive, and messages with a confirmed ack must not. last reports whether the marker
-// arrived.
+// last publishes a sentinel message and drains the queue with a new receiver. That exposes any
+// message that is redelivered despite a confirmed ack. It reports whether the sentinel arrived.
 func (s *soak) last(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second+2*s.quiet())
 	defer cancel()

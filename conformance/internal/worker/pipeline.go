@@ -25,7 +25,7 @@ type PipelineSpec struct {
 	Steps    time.Duration       `json:"steps"`
 	Away     time.Duration       `json:"away"`
 	Hold     target.PipelineStep `json:"hold"` // the step at which the pipeline pauses
-	Skip     int                 `json:"skip"` // how many times that step passes first
+	Skip     int                 `json:"skip"` // how many times the pipeline passes that step before it pauses there
 }
 
 // run runs the pipeline, and writes an event to out when it pauses.

@@ -28,8 +28,8 @@ type StoreSpec struct {
 	Address string `json:"address"`
 }
 
-// guards are a worker's open stores. They handle one message at a time, each store in its
-// own goroutine.
+// guards holds the dedup stores that a worker has opened. They process one message at a time,
+// and each store runs in its own goroutine.
 type guards struct {
 	specs []StoreSpec
 	open  []target.Guard
@@ -58,7 +58,7 @@ func openGuards(ctx context.Context, specs []StoreSpec) (*guards, error) {
 	return g, nil
 }
 
-// do runs a probe's command for the stores.
+// do executes a command from the probe that concerns the stores: "deliver", "reach" or "finish".
 func (g *guards) do(ctx context.Context, command string, d *broker.Delivery) (Event, error) {
 	verb, rest, _ := strings.Cut(command, " ")
 	switch verb {
@@ -78,7 +78,8 @@ func (g *guards) do(ctx context.Context, command string, d *broker.Delivery) (Ev
 	return Event{}, fmt.Errorf("unknown command %q", command)
 }
 
-// Delivery describes a delivery to a worker that has no receiver of its own.
+// Delivery is the argument of the command "deliver". With it, the probe passes a message to a
+// worker that has no receiver of its own.
 type Delivery struct {
 	ID       string          `json:"id"`
 	Copy     string          `json:"copy,omitempty"`
@@ -116,8 +117,9 @@ func (g *guards) reach(ctx context.Context, d *broker.Delivery, at target.Step) 
 	return nil
 }
 
-// begin calls apply until it reaches the step, which closes arrived. It retries after
-// ErrAgain, because a database may be slow to notice that the previous holder has died.
+// begin calls apply, and returns its error. If apply returns ErrAgain before arrived is closed,
+// begin retries it for up to RetryFor. A database may be slow to notice that the consumer that
+// had reserved the message has died.
 func begin(ctx context.Context, arrived <-chan struct{}, apply func() error) error {
 	for deadline := time.Now().Add(RetryFor); ; {
 		err := apply()

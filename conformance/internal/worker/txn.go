@@ -16,7 +16,7 @@ import (
 	"github.com/onceline/onceline/conformance/internal/mutants"
 )
 
-// txnStep is how far a transaction has progressed when its holder is stopped.
+// txnStep is the point up to which a [TxnHolder] runs a transaction.
 type txnStep string
 
 const (
@@ -25,33 +25,34 @@ const (
 	TxnPrepared  txnStep = "prepared"  // it is also prepared
 )
 
-// TxnOrder instructs a holder to run one transaction up to a step.
+// TxnOrder describes a transaction for a [TxnHolder] to begin, and the step at which to stop.
 type TxnOrder struct {
 	ID      string   `json:"id"`
 	In      string   `json:"in,omitempty"` // the subscription of its inputs; empty for none
 	Inputs  int      `json:"inputs,omitempty"`
 	Out     string   `json:"out"`
-	Outputs []string `json:"outputs"` // IDs
+	Outputs []string `json:"outputs"` // the IDs of the messages to publish
 	Key     string   `json:"key,omitempty"`
 	Step    txnStep  `json:"step"`
 }
 
-// TxnHeld is a holder's report on a transaction that has reached its step.
+// TxnHeld describes a transaction that a [TxnHolder] has run up to its step and keeps open.
 type TxnHeld struct {
 	ID     string   `json:"id"`
 	Inputs []string `json:"inputs,omitempty"` // the IDs of the inputs, in the order received
 	Token  []byte   `json:"token,omitempty"`  // set if the transaction is prepared
 }
 
-// TxnHolder keeps transactions open. Each has its own connection, so that they can't
-// affect each other's outcomes.
+// TxnHolder begins transactions and keeps them open, so that a probe can kill or freeze their
+// process. Each transaction has its own connection, so that it can't affect the others.
 type TxnHolder struct {
 	Connect func(context.Context) (broker.Conn, error)
 	mu      sync.Mutex
 	Open    map[string]broker.Transaction
 }
 
-// Bring runs each order up to its step, concurrently.
+// Bring begins a transaction for each order, and runs it up to the order's step. The
+// transactions run concurrently, and stay open.
 func (h *TxnHolder) Bring(ctx context.Context, orders []TxnOrder) ([]TxnHeld, error) {
 	held, errs := make([]TxnHeld, len(orders)), make([]error, len(orders))
 	var all sync.WaitGroup
@@ -139,14 +140,15 @@ func (h *TxnHolder) Commit(ctx context.Context, id string) (broker.Outcome, erro
 	return o, nil
 }
 
-// Timeouts of a holder's commands.
+// The timeouts of the commands "bring" and "commit".
 const (
 	txnBringWithin  = 30 * time.Second
 	txnCommitWithin = 10 * time.Second
 )
 
-// hold is the main loop of a worker that holds transactions. On command it runs them up
-// to a step, commits one, or starts a commit without waiting. It returns when stdin ends.
+// hold is the main loop of a worker that holds transactions. The command "bring" runs
+// transactions up to a step, "commit" commits one, and "begin-commit" starts a commit without
+// waiting for its outcome. The loop ends when stdin ends.
 func (s Spec) hold(ctx context.Context, stdin io.Reader) error {
 	broken, err := mutants.Lookup(s.Mutant)
 	if err != nil {

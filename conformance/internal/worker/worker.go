@@ -1,6 +1,7 @@
-// Package worker is the code that runs in the child processes that probes kill and freeze.
-// A worker holds a message, holds transactions or runs a pipeline. It reads one command
-// per line and answers with one JSON [Event] per line. The parent's side is bench.Process.
+// Package worker is the code of the child processes that probes kill and freeze. A worker
+// consumes a message, keeps transactions open, or runs a pipeline. It reads one command per line
+// from stdin, and writes one JSON [Event] per line to stdout. The probe controls it through
+// bench.Process.
 package worker
 
 import (
@@ -23,8 +24,8 @@ import (
 // Env is the environment variable that makes a process run as a worker.
 const Env = "ONCELINE_CONFORMANCE_WORKER"
 
-// Ready is set once RunIfWorker was called, without which a child
-// process would run the program's own main. It stays false on Windows.
+// Ready is true if probes may start workers. That requires a call of RunIfWorker, because a
+// child process would otherwise run the program's own main. It stays false on Windows.
 var Ready atomic.Bool
 
 // Outcome returns the outcome that the event carries.
@@ -48,19 +49,21 @@ func RunIfWorker(stores ...target.Store) {
 	Ready.Store(process.CanFreeze)
 }
 
+// Spec configures a worker.
 type Spec struct {
 	URL          string      `json:"url"` // if empty, the probe passes messages to the worker, which only applies their effects
 	Subscription string      `json:"subscription"`
 	Unfenced     bool        `json:"unfenced"`
 	Mutant       string      `json:"mutant,omitempty"` // the name of the mutant that breaks its adapter
 	Stores       []StoreSpec `json:"stores,omitempty"`
-	Holds        bool        `json:"holds,omitempty"` // hold transactions instead of a message
+	Holds        bool        `json:"holds,omitempty"` // if true, the worker keeps transactions open instead of consuming a message
 	// Pipeline, if set, makes the worker run a pipeline instead.
 	Pipeline *PipelineSpec `json:"pipeline,omitempty"`
 }
 
+// Event is a line of a worker's output, usually its response to a command.
 type Event struct {
-	Event   string       `json:"event"` // ready, delivery, effect, outcome, error
+	Event   string       `json:"event"` // the event's name, such as "ready", "delivery", "outcome" or "error"
 	ID      string       `json:"id,omitempty"`
 	Attempt int          `json:"attempt,omitempty"`
 	State   broker.State `json:"state,omitempty"`
@@ -176,7 +179,8 @@ func (s Spec) connect(ctx context.Context) (broker.Conn, error) {
 	}
 }
 
-// kinds are the errors that keep their identity when a worker reports them to the probe.
+// kinds lists, by name, the errors that still match with errors.Is after a worker has sent them
+// to the probe.
 var kinds = map[string]error{"unsupported": broker.ErrUnsupported, "conflict": broker.ErrConflict, "fenced": broker.ErrFenced}
 
 func kindOf(err error) string {

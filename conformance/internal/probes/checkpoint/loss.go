@@ -13,8 +13,8 @@ import (
 	"github.com/onceline/onceline/conformance/target"
 )
 
-// The durations of the pipeline that probeTimeoutLoss kills. They add up to its
-// transaction timeout of six seconds.
+// Pipeline.Interval, Steps and Away for the pipeline that probeTimeoutLoss kills. Their sum, six
+// seconds, is its transaction timeout.
 const (
 	lossInterval = time.Second
 	lossSteps    = 4500 * time.Millisecond // opening a transaction is slow on a busy machine
@@ -34,16 +34,16 @@ var timeoutLossProbe = bench.Probe{
 	}},
 }
 
-// probeTimeoutLoss looks for output that a checkpoint relies on but the broker drops,
-// because no process committed it in time. If the job just continues, the gap is found
-// much later.
+// probeTimeoutLoss tests whether a pipeline reports output that the broker has dropped. That
+// happens if the pipeline records a checkpoint, but doesn't commit its transaction before the
+// timeout. A pipeline that just continues leaves a gap that is found much later.
 //
-// First, a pipeline that requests a longer timeout than any broker allows must be refused
-// before it reads. Another pipeline is then killed between its checkpoint and its commit.
-// It stays down until the broker has aborted the transaction, which the delivery of a
-// later message shows. If the output is gone when the next process recovers, Run's error,
-// the log and the metrics must all report it. Finally the probe regenerates the output
-// from the previous checkpoint, to confirm that the reported loss was real.
+// First, a pipeline that requests a longer timeout than any broker allows must be refused before
+// it reads. Another pipeline is then killed between its checkpoint and its commit. It stays down
+// until a later message is delivered, which shows that the broker has aborted the transaction.
+// If the output is gone when the next process recovers, Run's error, the log and the metrics
+// must all report it. Finally the probe regenerates the output from the previous checkpoint, to
+// confirm that the reported loss was real.
 func probeTimeoutLoss(ctx context.Context, b *bench.Bench) (err error) {
 	p, err := pipe(ctx, b, false, boundary.CheckpointTimeoutLoss)
 	if p == nil || err != nil {
@@ -120,8 +120,8 @@ func probeTimeoutLoss(ctx context.Context, b *bench.Bench) (err error) {
 	return nil
 }
 
-// checksBudget tests that a pipeline with an impossible downtime is refused at startup.
-// It returns "" if so, and describes the problem otherwise.
+// checksBudget checks that a pipeline is refused at startup if its Away is longer than any
+// broker keeps a transaction open. It returns "" if so, and otherwise describes the problem.
 func (p *piped) checksBudget(ctx context.Context) (wrong string, err error) {
 	before := p.p
 	defer func() { p.p = before }()
@@ -137,8 +137,9 @@ func (p *piped) checksBudget(ctx context.Context) (wrong string, err error) {
 	return "", nil
 }
 
-// collectOpen publishes a message after the open transaction, and reads the output until
-// that message arrives. Its arrival shows that the transaction has ended.
+// collectOpen waits until the broker has ended the killed pipeline's open transaction. It
+// publishes a message to the output topic, and reads until that message arrives. The broker
+// delivers it only after the transaction has ended.
 func (p *piped) collectOpen(ctx context.Context) error {
 	behind := p.Message()
 	if _, err := p.MustPublish(ctx, p.out.Pub, behind); err != nil {
@@ -158,8 +159,9 @@ func (p *piped) collectOpen(ctx context.Context) error {
 	return nil
 }
 
-// told runs the pipeline until it fails because of the loss, or outputs the message
-// later. It returns whether and how the pipeline reported the loss.
+// told restarts the pipeline after output was lost. It runs until the pipeline fails, or until
+// it outputs the message whose ID is later. It returns whether the pipeline reported the loss,
+// and a description for the evidence.
 func (p *piped) told(ctx context.Context, later string) (bool, string, error) {
 	r := p.start(ctx, nil)
 	defer r.end()
@@ -179,7 +181,8 @@ func (p *piped) told(ctx context.Context, later string) (bool, string, error) {
 	return false, fmt.Sprintf("the next process continued without that output, and wrote the output of the later message %q; its error log: %q", later, r.logs.String()), nil
 }
 
-// judge returns whether and how a pipeline that has ended reported the loss.
+// judge checks that the pipeline r, which has ended, reported the loss in its error, its log and
+// its metrics. It also returns a description for the evidence.
 func (p *piped) judge(r *running) (bool, string, error) {
 	switch losses, rate := r.metric(metricLosses), r.metric(metricAbortRate); {
 	case !errors.Is(r.err, target.ErrOutputLost):

@@ -18,8 +18,8 @@ import (
 	"github.com/onceline/onceline/conformance/target"
 )
 
-// piped is the bench of a pipeline probe. It has the pipeline's description, its store,
-// and its input and output entities.
+// piped is the bench of a pipeline probe. It adds the pipeline's configuration, its checkpoint
+// store, and its input and output.
 type piped struct {
 	*bench.Bench
 	store target.Store
@@ -30,8 +30,8 @@ type piped struct {
 	seen  map[string][]string
 }
 
-// Default durations, for probes that don't test them. They are long enough for a busy
-// machine, and short enough for a broker to accept.
+// The defaults of Pipeline.Interval, Steps and Away, for probes that don't test them. They are
+// long enough for a busy machine, and their sum is a transaction timeout that brokers accept.
 const (
 	pipelineInterval = 5 * time.Minute
 	pipelineSteps    = 20 * time.Second
@@ -93,10 +93,11 @@ func pipe(ctx context.Context, b *bench.Bench, crossing bool, claims ...boundary
 	return p, err
 }
 
-// end is the probe's broker.
+// end returns the broker under test as one end of a pipeline.
 func end(b *bench.Bench) target.End { return target.End{URL: b.Instance.URL, Open: b.Instance.Open} }
 
-// beside makes the pipeline read another broker, which the bench stops after the probe.
+// beside starts a second broker and makes it the pipeline's source. The bench stops it after the
+// probe.
 func (p *piped) beside(ctx context.Context) error {
 	other, err := p.store.Pipelines.Beside(ctx, p.Target.Broker)
 	if err != nil {
@@ -199,9 +200,10 @@ func (l *loud) String() string {
 	return l.text.String()
 }
 
-// trial publishes a first message and checks whether the pipeline starts. A pipeline that
-// needs an unsupported feature is refused before it reads anything. Otherwise it reads
-// the message, and takes a checkpoint when trial stops it.
+// trial checks whether the broker supports the pipeline. It publishes one message and starts the
+// pipeline. If the pipeline needs an unsupported feature, it fails before it reads anything, and
+// trial returns that error as refused. Otherwise the pipeline reads the message, and takes a
+// checkpoint when trial stops it.
 func (p *piped) trial(ctx context.Context) (refused error, err error) {
 	if _, err := p.feed(ctx, 1); err != nil {
 		return nil, err
@@ -229,8 +231,8 @@ func (p *piped) trial(ctx context.Context) (refused error, err error) {
 	}
 }
 
-// ended stops r and returns its error. A refusal or a reported loss is not an error of
-// the probe.
+// ended stops r and returns its error. It returns nil for an unsupported configuration or a
+// reported loss, because those are answers and not failures of the probe.
 func (p *piped) ended(r *running) error {
 	err := r.end()
 	if errors.Is(err, broker.ErrUnsupported) || errors.Is(err, broker.ErrInvalid) || errors.Is(err, target.ErrOutputLost) {
@@ -246,11 +248,12 @@ func (p *piped) unsupported(refused error, ids ...boundary.Claim) {
 	}
 }
 
-// errCut makes a step fail, in place of a kill.
+// errCut is the error with which simulateKillAt fails a step.
 var errCut = errors.New("cut off by the probe")
 
-// cutAt replaces killAt if another process can't reach the broker. It fails the step and
-// cancels the pipeline's context, so that no later step runs.
+// cutAt is the substitute for killAt if a child process can't reach the broker. It runs the
+// pipeline in this process. At the step, it cancels the pipeline's context and fails the step,
+// so that no later step runs.
 func (p *piped) cutAt(ctx context.Context, at target.PipelineStep, skip int) error {
 	p.Note("The pipeline runs in the suite's own process. A kill is simulated by stopping it at the step.")
 	held, cut := make(chan struct{}), make(chan struct{})
@@ -284,10 +287,10 @@ func (p *piped) cutAt(ctx context.Context, at target.PipelineStep, skip int) err
 	return nil
 }
 
-// collect reads the output until every input's output has arrived and no more follows. It
-// first waits for the last input's output, which shows that the pipeline has finished the
-// earlier ones. Only then can an output count as missing, after the usual wait for a
-// message.
+// collect reads the pipeline's output until the output of every input has arrived and no more
+// follows. It first waits for the output of the last input, which shows that the pipeline has
+// processed all earlier inputs. It then waits a little longer for any output that is still
+// missing.
 func (p *piped) collect(ctx context.Context, r *running) error {
 	last := p.sent[len(p.sent)-1].ID
 	within := pipelineDone + p.Target.Session // a killed process's session may have to expire first
@@ -339,9 +342,9 @@ func (p *piped) missing() (ids []string) {
 
 func (p *piped) note(d *broker.Delivery) { p.seen[d.ID] = append(p.seen[d.ID], string(d.Body)) }
 
-// multiplicity returns how often the outputs were stored. A loss takes precedence over a
-// duplicate. An output with the wrong number shows that the pipeline's state missed a
-// message or counted one twice.
+// multiplicity returns Lost, Twice or Once for the pipeline's outputs, and a description. A loss
+// takes precedence over a duplicate. The body of each output is the pipeline's count of its
+// inputs, so a wrong number shows that the state missed a message or counted one twice.
 func (p *piped) multiplicity() (boundary.Answer, string) {
 	var lost, doubled, short, over []string
 	for i, m := range p.sent {
@@ -390,8 +393,8 @@ const (
 	metricLosses    = "pipeline_data_loss_total"
 )
 
-// killAt runs the pipeline in a child process and kills it at the step at, after letting
-// that step pass skip times.
+// killAt runs the pipeline in a child process, and kills it when it reaches the step at. It
+// ignores the first skip times that the pipeline reaches that step.
 func (p *piped) killAt(ctx context.Context, at target.PipelineStep, skip int) error {
 	if p.p.To.URL == "" {
 		return p.cutAt(ctx, at, skip)

@@ -30,11 +30,10 @@ var visibilityProbe = bench.Probe{
 // would then duplicate. It also shows that output waits for the checkpoint interval,
 // which matters for latency.
 //
-// The pipeline is paused once its first output is with the broker, and again once its
-// checkpoint is recorded. A receiver that has just received another message must get
-// nothing at either point. The output must arrive when the pipeline resumes. The output
-// of a message published right after that checkpoint must not be visible before the
-// interval has passed.
+// The pipeline is paused twice: after it has sent its first output to the broker, and after it
+// has recorded its checkpoint. At both points, a receiver that is known to work must get
+// nothing. The output must arrive when the pipeline resumes. The probe then publishes another
+// message, whose output must not be visible before the next checkpoint is due.
 func probeVisibility(ctx context.Context, b *bench.Bench) (err error) {
 	p, err := pipe(ctx, b, false, boundary.CheckpointVisibility)
 	if p == nil || err != nil {
@@ -183,8 +182,8 @@ func (h *held) release() {
 	}
 }
 
-// recoverySteps lists the steps at which successive processes are killed. skip is how
-// often the step passes first.
+// recoverySteps lists the steps at which successive processes are killed. skip is how many times
+// the process passes the step before it is killed there.
 var recoverySteps = []struct {
 	at   target.PipelineStep
 	skip int
@@ -205,13 +204,13 @@ var recoveryProbe = bench.Probe{
 	}},
 }
 
-// probeRecovery looks for mistakes in recovering from a crash between two phases:
-// committing output that no checkpoint covers, aborting output that one does, or
-// repeating it.
+// probeRecovery looks for mistakes in the recovery from a crash during a checkpoint. A recovery
+// could commit output that no checkpoint covers, abort output that a checkpoint does cover, or
+// repeat output.
 //
-// A pipeline that numbers its messages gets SIGKILL at each step of a checkpoint, and its
-// successors at each step of the recovery. The last process survives. The count and the
-// number of each output show what was committed and what the state counted.
+// The pipeline numbers its messages. Successive processes get SIGKILL at each step of a
+// checkpoint and of a recovery, and the last process survives. The copies of each output show
+// what was committed, and its number shows what the state counted.
 func probeRecovery(ctx context.Context, b *bench.Bench) (err error) {
 	p, err := pipe(ctx, b, false, boundary.CheckpointRecovery)
 	if p == nil || err != nil {

@@ -25,9 +25,9 @@ var attemptProbe = bench.Probe{
 // probeAttempt looks for a wrong delivery count, which would dead-letter a poison message
 // too early or never.
 //
-// It nacks a message twice, closes the receiver, and receives the message with another
-// one. The attempt numbers should be 1, 2, 3 and 4. The answer also depends on the Trust
-// that the deliveries report.
+// It nacks a message twice, closes the receiver, and receives the message with another receiver.
+// The attempt numbers should be 1, 2, 3 and 4. The answer also depends on the Attempt.Trust that
+// the deliveries report.
 func probeAttempt(ctx context.Context, b *bench.Bench) error {
 	e, err := b.Setup(ctx, nil)
 	if err != nil {
@@ -163,14 +163,15 @@ type left struct {
 	fresh string
 }
 
-// leave abandons two messages. If deliveries have a lease, a receiver holds one without
-// settling it. A process that holds the other is killed.
+// leave abandons up to two messages without settling them. If deliveries have a lease, a
+// receiver holds the first message and does nothing. If consumers can be killed, a process
+// receives the second message and is killed.
 func leave(ctx context.Context, b *bench.Bench, e bench.Endpoints, f *flags) (l left, err error) {
 	// Use different keys, so that both can be in flight on a broker that orders by key.
 	held, crashed := b.Message(), b.Message()
 	held.Key, crashed.Key = "held", "crashed"
 	l.how = map[string]string{}
-	if b.Target.Lease == 0 { // without leases, this receiver would keep the next one from getting anything
+	if b.Target.Lease == 0 { // without leases, this receiver would keep its assignment and starve the next one
 		if err := closeHolding(ctx, b, e.Rcv); err != nil {
 			return l, err
 		}
@@ -212,7 +213,8 @@ func leave(ctx context.Context, b *bench.Bench, e bench.Endpoints, f *flags) (l 
 	return l, nil
 }
 
-// abandoned records the attempt numbers of messages that are redelivered without a nack.
+// abandoned abandons messages through a lease expiry and a crash, and records the attempt
+// numbers of their redeliveries in f.
 func abandoned(ctx context.Context, b *bench.Bench, e bench.Endpoints, f *flags) error {
 	l, err := leave(ctx, b, e, f)
 	if err != nil {
@@ -260,10 +262,10 @@ func abandoned(ctx context.Context, b *bench.Bench, e bench.Endpoints, f *flags)
 	return b.MustAck(ctx, other, &d)
 }
 
-// freedAtOnce receives the killed consumer's message before the clock advances, if the
-// boundary declares that a crash releases it at once. The attempt number can depend on
-// whether the crash or the lease caused the redelivery. It closes its receiver, so that
-// no ack is in flight when the clock advances.
+// freedAtOnce receives the killed consumer's message before the manual clock advances. It does
+// so only if the boundary declares that a crash releases messages at once. That tests the
+// attempt number after a crash, which can differ from the one after a lease expiry. It closes
+// its receiver, so that no ack is in flight when the clock advances.
 func freedAtOnce(ctx context.Context, b *bench.Bench, take func(broker.Receiver, broker.Delivery) error) error {
 	if b.Target.Boundary.Entries[boundary.DeliverRedeliverCrash].Declared != boundary.AtOnce || !b.CanCrash() {
 		return nil
@@ -284,7 +286,8 @@ func freedAtOnce(ctx context.Context, b *bench.Bench, take func(broker.Receiver,
 	return closeHolding(ctx, b, r)
 }
 
-// flags collects the attempt numbers that deliveries report.
+// flags collects the attempt numbers of first deliveries and redeliveries, from which
+// probeRedelivered derives its answer.
 type flags struct {
 	firsts     []int
 	agains     []string

@@ -26,8 +26,9 @@ var bodyProbe = bench.Probe{
 // repeated header that arrives once, or a key that is dropped on an unordered
 // subscription.
 //
-// It publishes values that a broker's native fields have trouble with, to a subscription
-// with default settings, and compares each delivery with the original.
+// It publishes values that are hard to represent in a broker's native fields, such as binary and
+// empty ones, to a subscription with default settings. It compares each delivery with the
+// original.
 func probeBody(ctx context.Context, b *bench.Bench) error {
 	e, err := b.Setup(ctx, nil)
 	if err != nil {

@@ -40,7 +40,7 @@ func probeCancel(ctx context.Context, b *bench.Bench) error {
 			return err
 		}
 	}
-	// A round trip first makes sure that both receivers are active.
+	// Pass a message through each receiver first, so that both are active.
 	for _, r := range []broker.Receiver{other, e.Rcv} {
 		if err := roundTrip(ctx, b, bench.Endpoints{Conn: e.Conn, Pub: e.Pub, Rcv: r}); err != nil {
 			return err
@@ -88,7 +88,7 @@ func probeCancel(ctx context.Context, b *bench.Bench) error {
 			return err
 		}
 	}
-	// With a short lease, a slow delivery may have been caused by its expiry.
+	// If the lease is short, a slow delivery may be a redelivery after the lease expired.
 	if b.Instance.Advance == nil && worst > time.Second && max(b.Target.Lease, b.Target.Session) <= 2*short {
 		b.Answer(boundary.DeliverCancel, boundary.Stranded, "a message took %s to reach another Receive", worst.Round(time.Millisecond))
 		return nil
@@ -98,8 +98,8 @@ func probeCancel(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// cancelled publishes m and cancels a Receive at about the same moment, in random order.
-// It returns that Receive's deliveries.
+// cancelled races a publish of m against the cancellation of a Receive, with small random
+// delays. It returns the deliveries of that Receive.
 func cancelled(ctx context.Context, b *bench.Bench, e bench.Endpoints, m broker.Message) ([]broker.Delivery, error) {
 	try, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -114,7 +114,7 @@ func cancelled(ctx context.Context, b *bench.Bench, e bench.Endpoints, m broker.
 		b.RecordDeliveries(e.Rcv, asked, ds)
 		results <- result{ds, err}
 	}()
-	// The publish takes a round trip, so the cancellation's delay has twice the range.
+	// The publish takes a round trip, so the cancellation may be delayed twice as long.
 	publishAfter := time.Duration(b.Rand.IntN(1000)) * time.Microsecond
 	cancelAfter := time.Duration(b.Rand.IntN(2000)) * time.Microsecond
 	published := make(chan error, 1)

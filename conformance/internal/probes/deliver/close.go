@@ -47,8 +47,9 @@ func probeClose(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// closeAndWait closes e.Rcv with two messages in flight and a later one acked. It returns
-// how long another receiver took to get both, and how many it never got.
+// closeAndWait receives three messages on e.Rcv, acks the last, and closes the receiver. It
+// returns how long another receiver took to get the two unsettled messages, and how many of them
+// it never got.
 func closeAndWait(ctx context.Context, b *bench.Bench, e bench.Endpoints, lease time.Duration) (after time.Duration, left int, err error) {
 	c, err := b.Conn(ctx)
 	if err != nil {
@@ -64,8 +65,8 @@ func closeAndWait(ctx context.Context, b *bench.Bench, e bench.Endpoints, lease 
 	if err != nil {
 		return 0, 0, err
 	}
-	// If acks must be in order, this one is refused or stays pending, and the message is
-	// redelivered with the others.
+	// If the broker requires acks in order, this ack is refused or stays pending. The message is
+	// then redelivered with the others.
 	if o := b.Settle(ctx, e.Rcv, &held[2], broker.Ack, 0); !o.State.OK() && !errors.Is(o.Err, broker.ErrConflict) {
 		return 0, 0, fmt.Errorf("ack %q: %s: %w", held[2].ID, o.State, o.Err)
 	}
@@ -99,12 +100,12 @@ func closeAndWait(ctx context.Context, b *bench.Bench, e bench.Endpoints, lease 
 	return after, len(missing), err
 }
 
-// holdLease is long enough to distinguish an immediate redelivery from a lease expiry on
-// a busy machine.
+// holdLease is a lease that is long enough to distinguish an immediate redelivery from a lease
+// expiry, even on a busy machine.
 const holdLease = 5 * time.Second
 
-// wishPatience requests a lease of at least holdLease, if the target runs in real time
-// and its lease can be set. It returns the lease that applies.
+// wishPatience raises w.Lease to at least holdLease, if the target runs in real time and its
+// lease can be set. It returns the lease that will apply.
 func wishPatience(b *bench.Bench, w *broker.Entity) time.Duration {
 	if b.Target.WishLease && b.Instance.Advance == nil {
 		w.Lease = max(w.Lease, holdLease)
@@ -134,12 +135,13 @@ func bounds(b *bench.Bench, lease time.Duration) string {
 	return fmt.Sprintf("there is no lease, the session is %s", b.Target.Session)
 }
 
-// allComeAgain receives and acks until r has got every ID in missing, and removes each
-// from the map. It gives up after limit plus the target's patience, in the broker's time.
-// It returns how long the last message took.
+// allComeAgain receives and acks until r has got every ID in missing, and deletes each from the
+// map. It returns the time from since to the last arrival. It gives up after limit plus the
+// target's patience, in the broker's time. bound is the lease or session timeout.
 //
-// With a manual clock, it waits longest in real time at the moment when the declared
-// answer expects the redelivery. The declaration affects only that wait, not the answer.
+// With a manual clock, it advances the clock in steps and polls briefly after each. At the step
+// at which the declared answer predicts the redelivery, it waits longer. The declaration affects
+// only that wait, not the answer.
 func allComeAgain(ctx context.Context, b *bench.Bench, r broker.Receiver, missing map[string]bool, since time.Time, bound, limit time.Duration, claim boundary.Claim) (after time.Duration, err error) {
 	const steps = 8
 	atOnce := b.Target.Boundary.Entries[claim].Declared == boundary.AtOnce
@@ -197,10 +199,10 @@ var reconnectProbe = bench.Probe{
 // connection breaks. It also shows whether a second consumer gets them while the first is
 // still working.
 //
-// A consumer holds two messages, and its connection is cut. If single requests can fail,
-// the cut replaces the first message's ack, so neither is settled. A receiver on another
-// connection waits for the second message. On an exclusive subscription, the same
-// receiver does.
+// A consumer holds two messages, and its connection is cut. If the target can inject faults into
+// single requests, the ack of the first message triggers the cut and is dropped. Either way,
+// neither message is settled. A receiver on another connection then waits for the second
+// message. On an exclusive subscription, the original receiver waits instead.
 func probeReconnect(ctx context.Context, b *bench.Bench) error {
 	var lease time.Duration
 	e, err := b.Setup(ctx, func(w *broker.Entity) { lease = wishPatience(b, w) })
@@ -245,7 +247,7 @@ func probeReconnect(ctx context.Context, b *bench.Bench) error {
 	bound := max(lease, b.Target.Session)
 	limit := 4 * bound
 	if lease == 0 {
-		limit = 2 * bound // a message that stays with its holder is never redelivered
+		limit = 2 * bound // give up sooner, because without a lease the first consumer may keep the message
 	}
 	after, err := allComeAgain(ctx, b, other, missing, since, bound, limit, boundary.DeliverRedeliverReconnect)
 	if err != nil {

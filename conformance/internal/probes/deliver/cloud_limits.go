@@ -35,21 +35,24 @@ var quotaProbe = bench.Probe{
 }
 
 const (
-	// throttledRequests is how many requests of each kind probeQuota has refused.
+	// throttledRequests is how many requests of each kind the broker refuses in probeQuota.
 	throttledRequests = 4
 
-	// reportInterval is the least time between two reports of throttling from one source.
+	// reportInterval is the minimum time that probeQuota expects between two errors about
+	// throttling. It applies separately to receives and to settles.
 	reportInterval = 10 * time.Second
 
-	// roundsAfter is how many messages follow a disturbance. The first may arrive through a
-	// request that was open already.
+	// roundsAfter is the number of messages that are sent after the credential expires or the
+	// throttling begins. One is not enough, because it may arrive through a request that was
+	// already open.
 	roundsAfter = 3
 )
 
-// probeRenewal looks for an adapter that takes an expired credential for a wrong one.
+// probeRenewal looks for an adapter that treats an expired credential as a wrong one, and gives
+// up.
 //
 // While Consume runs, the connection's credential expires. Further messages must be published
-// and handled without an error that the application would treat as final.
+// and handled without a permanent error.
 func probeRenewal(ctx context.Context, b *bench.Bench) error {
 	const claim = boundary.DeliverCredentialRenewal
 	if b.Instance.Expiring == nil {
@@ -86,11 +89,11 @@ func probeRenewal(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// probeQuota looks for an adapter that gives up when it is throttled, or that reports each
-// throttled request.
+// probeQuota looks for an adapter that gives up when it is throttled, or that reports an error
+// for every throttled request.
 //
-// While Consume runs, the service refuses the next requests of each kind. The probe counts
-// requests instead of exceeding a rate, which a busy machine might not reach.
+// While Consume runs, the service refuses the next few requests of each kind. The probe doesn't
+// try to exceed a real rate limit, because a busy machine might not reach it.
 func probeQuota(ctx context.Context, b *bench.Bench) error {
 	const claim = boundary.DeliverQuota
 	if b.Instance.Throttle == nil {
@@ -123,7 +126,9 @@ func probeQuota(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// answerWithoutHook concludes a claim about cloud services on a target that lacks its hook.
+// answerWithoutHook records the finding for a target whose Instance lacks the function that the
+// probe needs. The claim is not applicable if the adapter declares so, and otherwise not
+// verifiable.
 func answerWithoutHook(b *bench.Bench, claim boundary.Claim, why string) {
 	if b.Target.Boundary.Entries[claim].Declared == boundary.NotApplicable {
 		b.NotApplicable(claim, "%s", why)
@@ -134,9 +139,9 @@ func answerWithoutHook(b *bench.Bench, claim boundary.Claim, why string) {
 
 var errStopped = errors.New("the error is final")
 
-// keepTraffic runs Consume and sends it one message, calls disturb, and sends further messages.
-// It returns how often Consume reported broker.ErrBusy. The error is errStopped if Consume
-// returned or a publish failed permanently.
+// keepTraffic runs Consume, passes one message through it, calls disturb, and passes roundsAfter
+// more messages. It returns how often Consume reported broker.ErrBusy. The error wraps
+// errStopped if Consume returned or a publish failed permanently.
 func keepTraffic(ctx context.Context, b *bench.Bench, e bench.Endpoints, disturb func() error) (reports int, err error) {
 	var consumer sync.WaitGroup
 	defer consumer.Wait()

@@ -78,8 +78,8 @@ func probeDeadLetter(ctx context.Context, b *bench.Bench) error {
 	if err := b.MustAckAll(ctx, letters, moved); err != nil {
 		return err
 	}
-	// The next message must arrive: the poison message may neither block it nor be
-	// delivered a third time. This one is then dead-lettered explicitly.
+	// The poison message must neither block the next message nor be delivered a third time. The
+	// probe then dead-letters that next message explicitly.
 	second, err := b.PublishAndReceive(ctx, e)
 	if err != nil {
 		return fmt.Errorf("after the poison message: %w", err)
@@ -108,13 +108,13 @@ func probeDeadLetter(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// withLetters is Bench.Setup with a dead-letter topic and a receiver for that topic. It
-// tries each of the delivery limits in turn, until one is supported.
+// withLetters is like Bench.Setup, but also creates a dead-letter topic and opens a receiver for
+// it. It tries each of limits as Entity.MaxDeliveries, until the broker supports one.
 func withLetters(ctx context.Context, b *bench.Bench, limits ...int) (e bench.Endpoints, letters broker.Receiver, err error) {
 	return withLettersOf(ctx, b, 0, limits...)
 }
 
-// withLettersOf is withLetters with Entity.MaxBody.
+// withLettersOf is like setupWithDeadLetters, but also sets Entity.MaxBody, unless maxBody is 0.
 func withLettersOf(ctx context.Context, b *bench.Bench, maxBody int, limits ...int) (e bench.Endpoints, letters broker.Receiver, err error) {
 	dead := bench.EntityOf(b.Instance, b.Name+"dlq")
 	for _, limit := range limits {
@@ -192,7 +192,8 @@ func probeAfterMax(ctx context.Context, b *bench.Bench) error {
 	}
 	if b.Instance.Advance != nil {
 		// Let the broker notice the kill, and advance the clock while no Receive is open. A
-		// lease is counted from before the request, so it would appear to have expired.
+		// delivery's lease is counted from the start of its Receive, so an open Receive would
+		// return a delivery whose lease seems to have expired already.
 		if !sleep.For(ctx, b.Patience()) {
 			return context.Cause(ctx)
 		}
@@ -230,9 +231,11 @@ func probeAfterMax(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// due calls wait, which expects a message either at once or once after has passed. With a
-// manual clock, due advances it by after, but first gives the broker time to notice a
-// dead consumer.
+// due calls wait, which blocks until a message is redelivered, and returns its result. The
+// redelivery may happen at once, or only when the duration after has passed.
+//
+// If the broker has a manual clock, it first gets the target's patience, in real time, to notice
+// a dead consumer. If wait is still blocked then, the clock is advanced past after.
 func due[T any](ctx context.Context, b *bench.Bench, after time.Duration, wait func(context.Context) (T, error)) (T, error) {
 	type result struct {
 		v   T
@@ -409,8 +412,8 @@ func judgeLetter(b *bench.Bench, m broker.Message, letter *broker.Delivery) {
 	}
 }
 
-// largeLimit exceeds most brokers' default size limit, which exposes a dead-letter topic
-// that keeps the default.
+// largeLimit is a body size limit that is higher than most brokers' default. Requesting it for
+// the source topic exposes a dead-letter topic that keeps the default.
 const largeLimit = 2 << 20
 
 var deadLetterLargestProbe = bench.Probe{
@@ -423,9 +426,9 @@ var deadLetterLargestProbe = bench.Probe{
 	}},
 }
 
-// probeDeadLetterLargest looks for a message that fits its topic but not the dead-letter
-// topic, whose limit is lower or is exceeded by the added headers. Such a message is
-// lost, or redelivered forever.
+// probeDeadLetterLargest looks for a message that fits its topic but not the dead-letter topic.
+// That happens if the dead-letter topic has a lower size limit, or if the added headers exceed
+// the limit. Such a message is lost, or redelivered forever.
 //
 // It dead-letters a random body of Limits.Body bytes.
 func probeDeadLetterLargest(ctx context.Context, b *bench.Bench) error {
@@ -448,7 +451,7 @@ func probeDeadLetterLargest(ctx context.Context, b *bench.Bench) error {
 	}
 	m := b.Message()
 	m.Body = make([]byte, size)
-	_, _ = rand.NewChaCha8([32]byte{}).Read(m.Body) // neither compressible nor text; never fails
+	_, _ = rand.NewChaCha8([32]byte{}).Read(m.Body) // random bytes can't be compressed; Read never fails
 	if r := b.Publish(ctx, e.Pub, m)[0]; errors.Is(r.Err, broker.ErrTooLarge) {
 		b.NotVerifiable(claim, "the broker refuses a body of the %d bytes that the publisher reports as its limit: %v", size, r.Err)
 		return nil

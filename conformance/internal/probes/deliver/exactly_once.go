@@ -20,21 +20,22 @@ import (
 const (
 	onceMessages = 10_000 // unless Target.Soak is set
 	onceBatches  = 40     // number of publish batches, and roughly of receives
-	onceFaults   = 10     // lost responses to publishes, and as many to acks
+	onceFaults   = 10     // publish responses to drop, and also ack responses to drop
 	onceTries    = 20     // attempts per batch
 	onceLease    = 60 * time.Second
 )
 
-// once is the state of probeExactlyOnce. Its messages have a separate history, which is
-// too long for a report. The report gets only the events of one lost or duplicated
-// message.
+// once is the state of probeExactlyOnce. Its messages are recorded in a separate history, which
+// is too long for a report. The report gets only the events of one lost or duplicated message.
 type once struct {
 	*bench.Bench              // has the long history
 	n            int          // number of messages
 	probe        *bench.Bench // has the history for the report
-	answers      bool         // the protocol responds to acks
-	lose         [2][]int
-	losses       [2]int
+	answers      bool         // false if the protocol has no response to an ack
+	// lose has, for each hop, the sorted message counts at which to drop a response. losses
+	// counts the responses that were dropped.
+	lose   [2][]int
+	losses [2]int
 }
 
 // The two hops on which responses are lost.
@@ -91,8 +92,8 @@ func probeExactlyOnce(ctx context.Context, b *bench.Bench) error {
 	return s.judge()
 }
 
-// due reports whether a response is to be lost at this point of a hop, and removes the
-// point from the list.
+// due reports whether the next response on a hop should be dropped, and if so removes that drop
+// from the schedule. at is the number of messages that have passed the hop so far.
 func (s *once) due(hop, at int) bool {
 	if len(s.lose[hop]) == 0 || s.lose[hop][0] > at {
 		return false
@@ -101,8 +102,8 @@ func (s *once) due(hop, at int) bool {
 	return true
 }
 
-// losing calls do with a fault that drops its response. It cancels do once the broker has
-// applied the request.
+// losing calls do while a fault drops the response to its request. It cancels do's context once
+// the broker has applied the request.
 func (s *once) losing(ctx context.Context, hop int, op target.FaultOp, cut bool, do func(context.Context)) error {
 	i, err := s.probe.Inject(target.Fault{Op: op, Kind: target.LoseResponse, Times: 1, Cut: cut})
 	if err != nil {
@@ -151,8 +152,8 @@ func (s *once) publishSurely(ctx context.Context, p broker.Publisher, ms []broke
 	return fmt.Errorf("publish: %s of a batch got no successful receipt in %d attempts", bench.Amount(len(ms), "message", "messages"), onceTries)
 }
 
-// consume receives and acks until every message has arrived and no more follow. With a
-// manual clock, it also checks after one more lease.
+// consume receives and acks until every message has arrived and no more follow. With a manual
+// clock, it then lets the leases expire and receives once more.
 func (s *once) consume(ctx context.Context, r broker.Receiver, batch int) error {
 	n := s.n
 	came := make(map[string]bool, n)
@@ -192,8 +193,9 @@ func (s *once) consume(ctx context.Context, r broker.Receiver, batch int) error 
 	}
 }
 
-// settleSurely acks ds, and repeats the acks that are Unknown or Pending up to three
-// times. If one stays Unknown and the broker didn't apply it, the message is redelivered.
+// settleSurely acks ds, and retries the acks that are Unknown or Pending up to three times. If
+// lose is true, the first response is dropped. If an ack stays Unknown and the broker didn't
+// apply it, the message is redelivered.
 func (s *once) settleSurely(ctx context.Context, r broker.Receiver, ds []broker.Delivery, lose bool) error {
 	settle := func(ctx context.Context, ss []broker.Settlement) {
 		_ = r.Settle(ctx, ss) // the outcomes include the errors
@@ -267,7 +269,7 @@ func (s *once) judge() error {
 	return nil
 }
 
-// story copies one message's events into the report.
+// story copies the events of one message from the long history into the report's history.
 func (s *once) story(events []report.Event, id string) {
 	s.probe.Note("the events of %q, timed from the start of the load:", id)
 	for _, e := range events {

@@ -11,12 +11,15 @@ import (
 	"github.com/onceline/onceline/conformance/internal/bench"
 )
 
-// tick is the margin by which a manual clock stops short of a deadline.
+// tick is the precision of the lease measurements. A manual clock stops this long before a
+// deadline, to test that the message isn't redelivered early.
 const tick = time.Millisecond
 
-// watch waits until r gets the message id or the broker's time reaches stop, and returns
-// the time of arrival. It advances a manual clock by step at a time, so that an early
-// redelivery is timed correctly. At stop it then waits for last, in real time.
+// watch waits until r gets the message id or the broker's clock reaches stop. It returns the
+// delivery, which is zero if none arrived, and the broker's time at that point.
+//
+// It advances a manual clock by step at a time, so that an early redelivery is timed correctly.
+// When that clock has reached stop, it still waits for the duration last, in real time.
 func watch(ctx context.Context, b *bench.Bench, r broker.Receiver, id string, stop time.Time, step, last time.Duration) (d broker.Delivery, at time.Time, err error) {
 	for {
 		left := stop.Sub(b.Now())
@@ -48,13 +51,12 @@ func watch(ctx context.Context, b *bench.Bench, r broker.Receiver, id string, st
 	}
 }
 
-// untilDue watches r for a message that another consumer may hold until deadline. It
-// reports whether the message arrived before the deadline, in time after it, or late or
-// never.
+// untilDue waits on r for the redelivery of message id, which another consumer may hold until
+// deadline. The result shows whether it arrived early, on time, late or never.
 //
-// end is the original lease's expiry. If deadline is later, a manual clock pauses just
-// after end, long enough for a redelivery to arrive. Otherwise an early redelivery would
-// be timed too late.
+// end is the expiry of the original lease, before any extension. If deadline is later, a manual
+// clock pauses just after end, long enough for a redelivery to arrive. Otherwise the clock would
+// run on, and an early redelivery would be timed too late.
 func untilDue(ctx context.Context, b *bench.Bench, r broker.Receiver, id string, end, deadline time.Time) (w wait, err error) {
 	lease, patience := b.Target.Lease, b.Patience()
 	if end = end.Add(lease / 8); b.Instance.Advance != nil && end.Before(deadline) {
@@ -82,11 +84,11 @@ func untilDue(ctx context.Context, b *bench.Bench, r broker.Receiver, id string,
 	return w, err
 }
 
-// wait is the result of untilDue.
+// wait is the result of timeRedelivery.
 type wait struct {
 	d           broker.Delivery
 	at          time.Time // when the message arrived, or when the wait ended
-	early, late bool      // before the deadline; long after it, or not at all
+	early, late bool      // early means before the deadline; late means long after it, or never
 }
 
 func (w wait) came() bool { return w.d.ID != "" }

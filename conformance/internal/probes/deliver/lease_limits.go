@@ -11,7 +11,8 @@ import (
 	"github.com/onceline/onceline/conformance/internal/bench"
 )
 
-// defaultLeases are the leases that brokers give by default.
+// defaultLeases maps the default leases of the known brokers to the answers of
+// deliver.lease.default.
 var defaultLeases = []struct {
 	lease  time.Duration
 	answer boundary.Answer
@@ -32,8 +33,8 @@ var leaseDefaultProbe = bench.Probe{
 	}},
 }
 
-// probeLeaseDefault measures the default lease. An application that never sets one
-// repeats any work that takes longer.
+// probeLeaseDefault measures the lease that a subscription has by default. If an application
+// doesn't set a lease, any work that takes longer than the default is repeated.
 //
 // It creates a subscription without a lease. With a manual clock, a second receiver shows
 // when the lease expires. In real time that would take minutes, so the probe reads the
@@ -101,7 +102,8 @@ func probeLeaseDefault(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// nearest returns the answer for a reported lease, with a tolerance of 10%.
+// nearest returns the answer of the entry in defaultLeases that is within 10% of lease, or Other
+// if there is none.
 func nearest(lease time.Duration) boundary.Answer {
 	for _, c := range defaultLeases {
 		if lease > c.lease*9/10 && lease < c.lease*11/10 {
@@ -111,8 +113,9 @@ func nearest(lease time.Duration) boundary.Answer {
 	return boundary.Other
 }
 
-// longestHold is how long probeLeaseMax holds a message: an hour more than the only limit
-// that any of the brokers documents. heldLease is the lease that it extends.
+// longestHold is how long probeLeaseMax holds a message. It is an hour more than 12 hours, the
+// only limit that any of the brokers documents. heldLease is the lease that the probe keeps
+// extending.
 const (
 	longestHold = 13 * time.Hour
 	heldLease   = 5 * time.Minute
@@ -185,9 +188,9 @@ func probeLeaseMax(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// keepExtending extends the lease of d until that fails or longestHold has passed. It
-// returns when the hold ended, the number of extensions, and whether other then got the
-// message. The extensions are too many for the history, so only their number is reported.
+// keepExtending extends the lease of d until that fails or longestHold has passed. It returns
+// when the hold ended, the number of extensions, and whether the receiver other then got the
+// message. It doesn't record successful extensions in the history, because there are too many.
 func keepExtending(ctx context.Context, b *bench.Bench, r, other broker.Receiver, d *broker.Delivery, until time.Time) (end time.Time, n int, taken bool, err error) {
 	start, looked := b.Now(), time.Duration(0)
 	for {

@@ -26,8 +26,9 @@ var membershipProbe = bench.Probe{
 
 // probeMembership looks for a subscription that stalls after its members have changed.
 //
-// One receiver stays. In each round two others join, and leave after different times, so that
-// some leave during a rebalance. The first receiver must then get a newly published message.
+// One receiver stays throughout. In each round, two others join and then leave after different
+// times, so that some leave during a rebalance. The first receiver must then get a newly
+// published message.
 func probeMembership(ctx context.Context, b *bench.Bench) error {
 	const rounds = 3
 	e, err := b.Setup(ctx, nil)
@@ -52,7 +53,7 @@ func probeMembership(ctx context.Context, b *bench.Bench) error {
 		// A receiver that has left can keep messages until its lease or session ends.
 		held := max(b.Target.Lease, b.Target.Session)
 		within := b.LongWait() + b.Target.SlowStart + 2*time.Second
-		if b.Instance.Advance == nil { // otherwise due moves the clock
+		if b.Instance.Advance == nil { // otherwise awaitAdvancingClock skips the lease or session
 			within += 2 * held
 		}
 		arrived, err := due(ctx, b, held, func(ctx context.Context) (bool, error) { return ackUntilOneOf(ctx, b, e.Rcv, ms, within) })
@@ -68,8 +69,9 @@ func probeMembership(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// visit opens a receiver for each duration. They receive concurrently, and each closes after
-// its duration or its first message, which it leaves unsettled.
+// visit makes receivers join and leave the subscription. It opens one for each duration, and
+// they receive concurrently. Each closes after its duration or after its first message, which it
+// leaves unsettled.
 func visit(ctx context.Context, b *bench.Bench, durations ...time.Duration) error {
 	errs := make([]error, len(durations))
 	var wg sync.WaitGroup
@@ -93,8 +95,8 @@ func visit(ctx context.Context, b *bench.Bench, durations ...time.Duration) erro
 	return nil
 }
 
-// ackUntilOneOf acks what r receives until one of ms arrives. It returns false if nothing
-// arrives for the duration within. An ack may be refused, because a rebalance can move the message.
+// ackUntilOneOf acks r's deliveries until one of ms arrives. It returns false if nothing arrives
+// for the duration within. It ignores failed acks, because a rebalance can reassign a message.
 func ackUntilOneOf(ctx context.Context, b *bench.Bench, r broker.Receiver, ms []broker.Message, within time.Duration) (bool, error) {
 	for {
 		ds, err := b.Receive(ctx, r, 1, within)

@@ -24,13 +24,13 @@ var nackProbe = bench.Probe{
 // probeNack looks for a nacked message that is redelivered only after a timeout, or only
 // after the whole backlog.
 //
-// In each of two rounds, several messages of one key are waiting. One receiver nacks the
-// first without a delay, and another receiver takes them all. The answer depends on when
-// and in which position the nacked message arrives. On an exclusive subscription, one
-// receiver plays both parts.
+// In each of two rounds, several messages of one key are waiting. One receiver nacks the first
+// without a delay, and another receiver takes them all. The answer depends on when and in which
+// position the nacked message arrives. On an exclusive subscription, the same receiver does
+// both.
 func probeNack(ctx context.Context, b *bench.Bench) error {
 	e, err := b.Setup(ctx, func(w *broker.Entity) {
-		if b.Target.WishLease { // a dropped nack must not look like a slow one
+		if b.Target.WishLease { // a long lease keeps a redelivery on expiry from looking like a slow nack
 			w.Lease = max(b.Target.Lease, 10*time.Second)
 		}
 	})
@@ -85,16 +85,17 @@ func probeNack(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// nackBatch is the number of messages per round. It lets an unconfirmed nack be in flight
-// for a few round trips without its message appearing to come last.
+// nackBatch is the number of messages per round. An unconfirmed nack may take a few round trips
+// to reach the broker. With fewer messages, the nacked one could arrive last even if the broker
+// keeps its position.
 const nackBatch = 5
 
 // nackRound is the result of one round of probeNack.
 type nackRound struct {
 	place   int           // the nacked message's position, from 1; 0 if it wasn't redelivered
-	after   time.Duration // in the broker's time
+	after   time.Duration // the time from the nack to the redelivery, on the broker's clock
 	bound   time.Duration // the longest delay that counts as immediate
-	refused error         // the broker has no nack
+	refused error         // the error, if the broker doesn't support nacks
 }
 
 func playNackRound(ctx context.Context, b *bench.Bench, e bench.Endpoints, taker broker.Receiver) (n nackRound, err error) {
@@ -188,7 +189,7 @@ func probeNackDelay(ctx context.Context, b *bench.Bench) error {
 	}
 	delay := time.Second
 	if lease := b.Target.Lease; lease > 0 && lease < 2*delay {
-		delay = 3 * lease // otherwise a dropped nack would look the same
+		delay = 3 * lease // a shorter delay couldn't be distinguished from a lease expiry
 	}
 	d, err := b.PublishAndReceive(ctx, e)
 	if err != nil {

@@ -13,7 +13,8 @@ import (
 	"github.com/onceline/onceline/internal/sleep"
 )
 
-// silenceGrace is the time after which a call that has not returned is stuck.
+// silenceGrace is how long a call may keep blocking after its context has ended, before the
+// probe considers it stuck.
 const silenceGrace = 10 * time.Second
 
 var networkProbe = bench.Probe{
@@ -64,12 +65,13 @@ func probeNetwork(ctx context.Context, b *bench.Bench) error {
 // halfOpen looks for a call that hangs beyond its context, or guesses its outcome, when
 // the network drops all traffic without closing connections, as after a router failure.
 //
-// With a message in flight, it freezes the network and lets a Publish, a Settle and a
-// Receive run until their contexts end. It then restores the network, queries the
-// outcomes, and publishes and receives again.
+// With a message in flight, it freezes the network and lets a Publish, a Settle and a Receive
+// run until their contexts end. It then restores the network, retries the publish and the ack,
+// and checks that delivery resumes. It returns false if the Receive never returned.
 func halfOpen(ctx context.Context, b *bench.Bench, e bench.Endpoints) (returns bool, err error) {
-	// Give each call its own established connection. A call that has to connect during the
-	// freeze could fail in the TLS handshake, and know that nothing was sent.
+	// Give each call its own established connection. A call that connects during the freeze
+	// could fail in the TLS handshake. It would then know that nothing was sent, and rightly not
+	// report Unknown.
 	if e.Pub, err = b.NewPublisher(ctx); err != nil {
 		return false, err
 	}
@@ -242,7 +244,7 @@ func receivesAgain(ctx context.Context, b *bench.Bench, e bench.Endpoints, idle 
 	return nil
 }
 
-// longLine is an intercontinental link with little bandwidth.
+// longLine simulates an intercontinental link with little bandwidth.
 var longLine = target.Network{Delay: 150 * time.Millisecond, BytesPerSecond: 50_000}
 
 // longEnough is how long to wait for a message over longLine before giving up.

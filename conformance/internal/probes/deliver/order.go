@@ -105,8 +105,8 @@ func giveBack(ctx context.Context, b *bench.Bench, r broker.Receiver, d *broker.
 	return nil
 }
 
-// next is MustReceive for a message that may be delayed by orderDelay. It advances a
-// manual clock if necessary.
+// next is like Bench.MustReceive, for a message that may have been nacked with orderDelay. If
+// nothing arrives at once, it advances a manual clock by that delay.
 func next(ctx context.Context, b *bench.Bench, r broker.Receiver) (broker.Delivery, error) {
 	if b.Instance.Advance != nil {
 		ds, err := b.Receive(ctx, r, 1, 20*time.Millisecond)
@@ -173,7 +173,7 @@ func probeOrderClose(ctx context.Context, b *bench.Bench) error {
 		b.History.Add(report.Consumer, "close", "", "the receiver, with %s in flight", held.ID)
 		closed <- e.Rcv.Close(ctx)
 	}
-	if b.Target.Exclusive { // a second receiver would be assigned the message by joining
+	if b.Target.Exclusive { // a second receiver could get the message just by joining, so close first
 		closeHolder()
 	}
 	next, err := b.Receiver(ctx, c)
@@ -181,8 +181,8 @@ func probeOrderClose(ctx context.Context, b *bench.Bench) error {
 		return err
 	}
 	if !b.Target.Exclusive {
-		// The delay lets the Receive below reach the broker. If it is too short, the
-		// probe may miss a fault, but it can't invent one.
+		// The delay lets the Receive below reach the broker before the close. If the delay is
+		// too short, the probe may miss a reordering, but it can't report a false one.
 		time.AfterFunc(b.Patience()/4, closeHolder)
 	}
 	d, err := due(ctx, b, max(b.Target.Lease, b.Target.Session), func(ctx context.Context) (broker.Delivery, error) { return b.MustReceive(ctx, next) })
@@ -200,7 +200,8 @@ func probeOrderClose(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// orderedEnds is Bench.Setup with Ordered, or without it if that is unsupported.
+// orderedEnds is like Bench.Setup, but sets Entity.Ordered. If the broker doesn't support that,
+// it creates an unordered subscription and sets refused.
 func orderedEnds(ctx context.Context, b *bench.Bench, change func(*broker.Entity)) (e bench.Endpoints, refused bool, err error) {
 	e, err = b.Setup(ctx, func(w *broker.Entity) {
 		w.Ordered = true
@@ -284,9 +285,9 @@ func probeOrderRedelivery(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// afterFirst publishes three messages of a key, and passes the first delivery to letGo.
-// It acks later deliveries until each message is acked. It returns the messages' numbers
-// in the order of delivery.
+// afterFirst publishes three messages of a key, and calls release with the first delivery, to
+// cause its redelivery. It acks the later deliveries until each message is acked. It returns the
+// messages' numbers, from 1 to 3, in the order of delivery.
 func afterFirst(ctx context.Context, b *bench.Bench, e *bench.Endpoints, key string, letGo func(*broker.Delivery) error) ([]int, error) {
 	ms := ofKey(b, key, 3)
 	if _, err := b.MustPublish(ctx, e.Pub, ms...); err != nil {
@@ -325,8 +326,8 @@ func afterFirst(ctx context.Context, b *bench.Bench, e *bench.Endpoints, key str
 // list formats numbers, separated by spaces.
 func list(ns []int) string { return strings.Trim(fmt.Sprint(ns), "[]") }
 
-// headOfLineLease is the requested lease, which outlasts the probe's checks for blocked
-// messages.
+// headOfLineLease is the lease that the probe requests. It is long enough that the held message
+// is not redelivered while the probe waits for blocked messages.
 const headOfLineLease = 60 * time.Second
 
 var headOfLineProbe = bench.Probe{
@@ -342,9 +343,9 @@ var headOfLineProbe = bench.Probe{
 // probeHeadOfLine looks for one slow message that blocks all keys, or that blocks nothing
 // although order was requested.
 //
-// It publishes two messages for each of two keys, and holds one. Another receiver takes
-// and acks all that it can get, and then the holder does. Finally the held message is
-// acked, and the blocked messages must arrive.
+// It publishes two messages for each of two keys, and one receiver holds the first delivery. A
+// second receiver acks all messages that it can get, and then the first receiver does the same.
+// Finally the held message is acked, and the blocked messages must arrive.
 func probeHeadOfLine(ctx context.Context, b *bench.Bench) error {
 	e, _, err := orderedEnds(ctx, b, func(w *broker.Entity) {
 		if b.Target.WishLease {
@@ -468,7 +469,7 @@ func takeWhatComes(ctx context.Context, b *bench.Bench, r broker.Receiver, withi
 	return nil
 }
 
-// takeSome receives and acks once.
+// takeSome calls Receive once, and acks the deliveries.
 func takeSome(ctx context.Context, b *bench.Bench, r broker.Receiver, within time.Duration) error {
 	ds, err := b.Receive(ctx, r, 8, within)
 	if err != nil || len(ds) == 0 {

@@ -21,12 +21,12 @@ var orderAttemptsProbe = bench.Probe{
 	}},
 }
 
-// probeOrderAttempts looks for healthy messages that approach the delivery limit together
-// with an earlier message of their key.
+// probeOrderAttempts looks for healthy messages whose delivery count rises because an earlier
+// message of their key fails. They could be dead-lettered without ever reaching a handler.
 //
-// It publishes three messages of a key to an ordered subscription with a delivery limit.
-// The receiver requests all three, as a prefetching consumer does, and lets their leases
-// end. The delivery count with which the second message then arrives decides.
+// It publishes three messages of a key to an ordered subscription with a delivery limit. The
+// receiver requests all three, as a prefetching consumer does, and lets their leases expire. The
+// answer depends on the delivery count that the second message has when it next arrives.
 func probeOrderAttempts(ctx context.Context, b *bench.Bench) error {
 	const claim = boundary.DeliverOrderAttempts
 	dead := bench.EntityOf(b.Instance, b.Name+"dlq")
@@ -85,8 +85,9 @@ func probeOrderAttempts(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// prefetchWait is how long probeOrderAttempts waits for a key's later messages. If they
-// are expected, it allows for a busy machine. It always ends before the first lease does.
+// prefetchWait returns how long probeOrderAttempts waits for a key's later messages. If the
+// declared answer predicts that they arrive, the wait is long enough for a busy machine. It
+// always ends before the first message's lease does.
 func prefetchWait(b *bench.Bench) time.Duration {
 	within := b.Patience() / 2
 	if b.Target.Boundary.Entries[boundary.DeliverOrderAttempts].Declared == boundary.Counted {

@@ -26,8 +26,9 @@ var orderReplicasProbe = bench.Probe{
 // or on which all receivers get the same messages.
 //
 // It publishes one message for each of 16 keys. The first receiver holds one, and a second
-// receiver joins. The subscription is shared if the second gets a message, and the first
-// then gets a different one. That last step tells sharing from a takeover.
+// receiver joins. The subscription is shared if the second gets a message, and the first then
+// gets a different one. Without that last step, a takeover by the second receiver would look
+// like sharing.
 func probeOrderReplicas(ctx context.Context, b *bench.Bench) error {
 	const claim = boundary.DeliverOrderReplicas
 	e, err := partitionedEnds(ctx, b)
@@ -91,8 +92,8 @@ func probeOrderReplicas(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// partitionedEnds is Bench.Setup with Ordered, a long lease and, if they are supported,
-// four partitions.
+// partitionedEnds is like Bench.Setup, but requests an ordered subscription with a long lease.
+// It also requests four partitions if the broker supports them.
 func partitionedEnds(ctx context.Context, b *bench.Bench) (e bench.Endpoints, err error) {
 	for _, partitions := range []int{4, 0} {
 		e, err = b.Setup(ctx, func(w *broker.Entity) {

@@ -147,8 +147,9 @@ var leastPrivilegeProbe = bench.Probe{
 	}},
 }
 
-// probeLeastPrivilege looks for an adapter that needs a metadata lookup or creates an
-// entity for everyday work, and so fails under a production role.
+// probeLeastPrivilege looks for an adapter that looks up metadata or creates an entity when it
+// merely publishes or consumes. Such an adapter fails with the minimal permissions that are
+// usual in production.
 //
 // It takes one message through publish, receive, retry and dead-letter on a restricted
 // connection.

@@ -40,8 +40,8 @@ func probeExpiry(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	// The broker's lease began no later than now, and no earlier than the delivery's, which
-	// is counted from the request.
+	// The broker's lease began no later than now. It began no earlier than the lease that the
+	// delivery reports, which is counted from the start of the Receive.
 	held := b.Now()
 	after, came, err := comesAgain(ctx, b, other, d.ID, held, lease, boundary.DeliverRedeliverExpiry)
 	if err != nil {
@@ -65,11 +65,13 @@ func probeExpiry(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// comesAgain waits until r gets the message id, and acks it. It gives up after four
-// leases plus the target's patience, in the broker's time.
+// comesAgain waits until r gets the message id, and acks it. It returns the time that has passed
+// on the broker's clock, counted from since, and whether the message arrived. It gives up after
+// four leases plus the target's patience.
 //
-// With a manual clock, it waits longest in real time at the moment when the declared
-// answer expects the redelivery. The declaration affects only that wait, not the answer.
+// With a manual clock, it advances the clock in steps and polls briefly after each. At the step
+// at which the declared answer predicts the redelivery, it waits longer. The declaration affects
+// only that wait, not the answer.
 func comesAgain(ctx context.Context, b *bench.Bench, r broker.Receiver, id string, since time.Time, lease time.Duration, claim boundary.Claim) (after time.Duration, came bool, err error) {
 	const steps = 8
 	limit := 4*lease + b.Patience()
@@ -113,8 +115,8 @@ func comesAgain(ctx context.Context, b *bench.Bench, r broker.Receiver, id strin
 	}
 }
 
-// probeNoLease is probeExpiry for a target without leases. The broker must not deliver
-// the message to another receiver while the first is alive.
+// probeNoLease answers probeExpiry's claim for a target without leases. The broker must not
+// deliver the message to another receiver while the first is alive.
 func probeNoLease(ctx context.Context, b *bench.Bench) error {
 	e, err := b.Setup(ctx, nil)
 	if err != nil {
@@ -219,7 +221,8 @@ func probeCrash(ctx context.Context, b *bench.Bench) error {
 		b.Answer(boundary.DeliverRedeliverCrash, boundary.AtOnce, "redelivered after %s, with a lease of %s", after, lease)
 	case lease > 0 && after <= lease+bench.Slack(lease)+b.Patience()/2:
 		b.Answer(boundary.DeliverRedeliverCrash, boundary.AfterLease, "redelivered after %s, with a lease of %s", after, lease)
-	// The time includes opening the receiver, so a short session allows up to 2 s for that.
+	// The measured time includes opening the receiver. If the session is short, allow up to 2 s
+	// for that.
 	case lease == 0 && after < max(session/2, min(session-time.Second, 2*time.Second)):
 		b.Answer(boundary.DeliverRedeliverCrash, boundary.AtOnce, "redelivered after %s, with a session of %s", after, session)
 	case lease == 0 && after <= session+bench.Slack(session)+b.Patience():

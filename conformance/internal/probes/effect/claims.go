@@ -41,7 +41,8 @@ func effectClaims(scenario string) []boundary.Claim {
 	return append([]boundary.Claim{effectClaim("", scenario)}, storeClaims(scenario)...)
 }
 
-// effectClaim is the claim about a scenario with a kind of store, "" for none.
+// effectClaim returns the ID of the claim about a scenario with a kind of store. An empty kind
+// means no store.
 func effectClaim(kind, scenario string) boundary.Claim {
 	if kind != "" {
 		kind += "."
@@ -59,10 +60,12 @@ var questions = map[string]string{
 	rewound:       "%s, how often is an effect applied if a log is read again from an earlier offset?",
 }
 
-// guardedClaims returns the claims about the scenarios with a store. A kind of store has a
-// claim only where its answer can differ from another kind's.
+// guardedClaims returns the definitions of the claims that test each kind of dedup store in the
+// given scenarios. Some kinds skip the scenarios in which they would behave like another kind or
+// scenario.
 func guardedClaims(scenarios ...string) []bench.Claim {
-	// For a store that goes by message ID, a rewind is the same as a replay.
+	// If a store deduplicates by message ID, a rewind is the same as a replay, so it is left
+	// out.
 	copies := []string{crashBefore, crashAfter, zombied, replayed, commitUnknown}
 	var cs []bench.Claim
 	for _, kind := range []struct {

@@ -36,10 +36,11 @@ var zombieProbe = bench.Probe{
 // its lease, as in a long garbage collection or on a frozen machine. Another consumer
 // takes over, and the first continues unaware.
 //
-// It freezes a consumer between the receive and the effect, until another consumer has
-// received the message and applied the effect. It then thaws the first and counts the
-// effects. Without a store the zombie checks nothing, so the redelivery alone decides the
-// answer. With a store, it has made its claim before it froze.
+// It freezes a consumer between the receive and the effect, until another consumer has received
+// the message and applied the effect. It then thaws the first, the zombie, and counts the
+// effects. Without a store the zombie checks nothing, so any redelivery duplicates the effect.
+// With a store, the zombie is frozen at the step target.Claimed, after it has reserved the
+// message.
 func probeZombie(ctx context.Context, b *bench.Bench) error {
 	pub, err := unhurried(ctx, b)
 	if err != nil {
@@ -98,8 +99,9 @@ func probeZombie(ctx context.Context, b *bench.Bench) error {
 	return answerEffects(ctx, b, zombied, m.ID, fmt.Sprintf("the next consumer handled the message while the first was frozen, and then the first continued; its late ack is %s (%v)", o.State, o.Err))
 }
 
-// aloneWithIt finishes probeZombie if the zombie's message was not redelivered after its
-// lease or session. It first checks that next does receive later messages.
+// aloneWithIt finishes probeZombie if the zombie's message was not redelivered after its lease
+// or session. It first checks that the receiver next works, by passing a later message through
+// it.
 func aloneWithIt(ctx context.Context, b *bench.Bench, zombie bench.Consumer, pub broker.Publisher, next broker.Receiver, id string) error {
 	err := b.CheckAlive(ctx, pub, next)
 	zombie.Thaw()
@@ -141,10 +143,10 @@ var effectCrashProbe = bench.Probe{
 // probeEffectCrash looks for an effect that is applied twice or never after a crash,
 // because the store's record misleads the next consumer.
 //
-// A consumer process handles three messages. It acks the first. For the second, it has
-// applied the effect but not recorded that. For the third, it has written the marker or
-// record, in a transaction if the store has them, but not applied the effect. It is then
-// killed. Another consumer handles the redeliveries, and the probe counts the effects.
+// A consumer process handles three messages. It completes and acks the first. For the second, it
+// applies the effect, but doesn't yet record that or ack. For the third, it writes the marker or
+// call record, in a transaction if the store uses one, but doesn't apply the effect. The process
+// is then killed. Another consumer handles the redeliveries, and the probe counts the effects.
 func probeEffectCrash(ctx context.Context, b *bench.Bench) error {
 	pub, err := unhurried(ctx, b)
 	if err != nil {
@@ -203,8 +205,9 @@ func probeEffectCrash(ctx context.Context, b *bench.Bench) error {
 	return answerStores(ctx, b, crashAfter, after.ID, "the first consumer was killed after the effect, and another handled the redelivery")
 }
 
-// crash takes a consumer up to the point where it is killed, and returns the outcome of
-// its one ack.
+// crash brings consumer c into the state in which probeEffectCrash kills it. c acks the message
+// acked, stops after the effect of after, and stops before the effect of before. The result is
+// the outcome of the ack.
 func crash(ctx context.Context, b *bench.Bench, pub broker.Publisher, c bench.Consumer, acked, after, before broker.Message) (broker.Outcome, error) {
 	if err := bring(ctx, b, pub, c, acked, true, target.Applied); err != nil {
 		return broker.Outcome{}, err
@@ -225,8 +228,8 @@ func crash(ctx context.Context, b *bench.Bench, pub broker.Publisher, c bench.Co
 	return o, bring(ctx, b, pub, c, before, false, target.Begun)
 }
 
-// bring publishes m, and runs the consumer that receives it up to a step. If effect is
-// true, the consumer also applies the unguarded effect.
+// bring publishes m, lets c receive it, and runs c's dedup stores up to step. If effect is true,
+// c also applies the effect without a store.
 func bring(ctx context.Context, b *bench.Bench, pub broker.Publisher, c bench.Consumer, m broker.Message, effect bool, step target.Step) error {
 	if _, err := b.MustPublish(ctx, pub, m); err != nil {
 		return err

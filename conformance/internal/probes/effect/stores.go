@@ -14,9 +14,9 @@ import (
 	"github.com/onceline/onceline/conformance/target"
 )
 
-// openStores opens the target's stores of each kind that has a claim in one of the
-// scenarios. It concludes the claims of the kinds that are unavailable. own means that a
-// child process will use the stores.
+// openStores opens the target's dedup stores of each kind that has a claim in one of the
+// scenarios. If a kind is unavailable, its claims are recorded as not verifiable or not
+// applicable. Set own if a child process will use the stores.
 func openStores(ctx context.Context, b *bench.Bench, own bool, scenarios ...string) error {
 	for _, kind := range target.StoreKinds() {
 		var ids []boundary.Claim
@@ -47,8 +47,8 @@ func openStores(ctx context.Context, b *bench.Bench, own bool, scenarios ...stri
 	return nil
 }
 
-// loseAnswers is Bench.ApplyEffect for a consumer that loses each store's response. It
-// checks that the effect was nevertheless applied.
+// loseAnswers is like Bench.ApplyEffect, but each store's response is lost. It returns an error
+// unless the effect was applied anyway.
 func loseAnswers(ctx context.Context, b *bench.Bench, d *broker.Delivery, who string) error {
 	b.Effect(d.ID, who+", which gets no response")
 	for _, s := range b.Stores {
@@ -73,16 +73,17 @@ func loseAnswers(ctx context.Context, b *bench.Bench, d *broker.Delivery, who st
 	return nil
 }
 
-// answerEffects answers a scenario's claims from how often the message's effect was
-// applied, without a store and in each store. what describes the experiment.
+// answerEffects answers a scenario's claims by counting how often the effect of message id was
+// applied, without a store and in each store. what describes the experiment for the evidence.
 func answerEffects(ctx context.Context, b *bench.Bench, scenario, id, what string) error {
 	n := bench.CheckEffects(b.History.Events())[id]
 	b.Conclude(effectClaim("", scenario), bench.Finding{Observed: bench.AnswerForCount(n), Reason: fmt.Sprintf("%s with no store: %s", bench.Applied(n), what)})
 	return answerStores(ctx, b, scenario, id, what)
 }
 
-// answerStores is answerEffects without the claim that has no store. If stores of one
-// kind disagree, an answer that differs from the declaration wins.
+// answerStores answers a scenario's claims about dedup stores, by counting the effects of
+// message id in each store. If stores of one kind give different answers, it records one that
+// differs from the declaration.
 func answerStores(ctx context.Context, b *bench.Bench, scenario, id, what string) error {
 	type said struct {
 		bench.Finding

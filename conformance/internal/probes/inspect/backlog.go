@@ -23,19 +23,20 @@ var backlogProbe = bench.Probe{
 	}},
 }
 
-// ageTolerance allows for a broker's clock that differs from the suite's, and for figures that
-// the broker samples.
+// ageTolerance is the error that probeBacklog allows in the age of the oldest message. The
+// broker's clock may differ from the suite's, and the broker may update the age only at
+// intervals.
 const ageTolerance = time.Minute
 
-// errLagging means that an approximate figure of a cloud service was still wrong. Such a
-// figure can lag by minutes, which is longer than a probe waits.
+// errLagging means that a cloud service's approximate backlog was still wrong when the probe
+// stopped waiting. Such numbers can lag by minutes, so the claim is then not verifiable.
 var errLagging = errors.New("the service's approximate figures did not catch up in time")
 
-// probeBacklog looks for a figure that is zero although it is unknown, and for a backlog that
-// includes acked messages.
+// probeBacklog looks for a backlog that reports zero for a number that is really unknown, and
+// for one that includes acked messages.
 //
-// It reads the backlog while three messages wait, while a receiver holds one of them, and
-// after all are acked. Each time, the figures may take a moment to become right.
+// It reads the backlog while three messages wait, while a receiver holds one of them, and after
+// all are acked. Each time it polls, because the numbers may take a moment to update.
 func probeBacklog(ctx context.Context, b *bench.Bench) error {
 	g, err := newGroup(ctx, b, bench.Group(b, "billing"))
 	if err != nil {
@@ -100,7 +101,8 @@ func probeBacklog(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// awaitBacklog polls until the group's backlog is right. when describes the group's state.
+// awaitBacklog polls the group's backlog until right returns true for it. when describes the
+// group's state, for the error.
 func (g *group) awaitBacklog(ctx context.Context, when string, right func(broker.Backlog) bool) (l broker.Backlog, err error) {
 	err = eventually(ctx, g.Bench, func() (err error) {
 		if l, err = broker.BacklogOf(ctx, g.conn, g.entity); err != nil {

@@ -27,16 +27,18 @@ var listProbe = bench.Probe{
 }
 
 const (
-	// maxListings exceeds the default delivery limits of Kafka's share groups (5), Service Bus
-	// (10) and RabbitMQ's quorum queues (20).
+	// maxListings is how often probeList lists the dead letters. It exceeds the default delivery
+	// limits of Kafka's share groups (5), Service Bus (10) and RabbitMQ's quorum queues (20).
 	maxListings = 21
 	// On some brokers, each listing must wait for an empty response, which costs seconds and
-	// several requests. If no listing is faster than slowListing, minListings are enough.
+	// several requests. If every listing takes at least slowListing, the probe stops after
+	// minListings.
 	minListings = 3
 	slowListing = time.Second
 )
 
-// probeList looks for a listing that removes messages, at once or at a delivery limit.
+// probeList tests whether listing dead letters removes them, either at once or by using up their
+// delivery limit.
 //
 // It dead-letters two messages and lists them repeatedly. Each listing must show both, and an
 // ordinary receiver must get both afterwards.
@@ -76,8 +78,8 @@ var removeProbe = bench.Probe{
 	}},
 }
 
-// probeRemove looks for a removal that also takes a message's neighbours, or that leaves the
-// message itself.
+// probeRemove looks for a removal of one dead letter that also removes the messages next to it,
+// or that leaves the message in place.
 //
 // It dead-letters four messages, redrives the second and deletes the third. The first and the
 // last must still be listed, and the group must receive only the second.

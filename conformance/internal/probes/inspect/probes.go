@@ -21,7 +21,8 @@ import (
 // function that runs it.
 var Probes = []bench.Probe{backlogProbe, listProbe, removeProbe, replayProbe}
 
-// anomaly is an error that ends an experiment with an answer.
+// anomaly is an error that carries an answer to the claim. An experiment returns it when it has
+// observed wrong behaviour.
 type anomaly struct {
 	answer boundary.Answer
 	text   string
@@ -33,9 +34,9 @@ func anomalyf(a boundary.Answer, format string, args ...any) error {
 	return &anomaly{a, fmt.Sprintf(format, args...)}
 }
 
-// answering returns a probe that runs experiment, which tests the driver interface D. If the
-// experiment returns an anomaly or ErrUnsupported, that is the claim's answer. If it returns
-// nil, it has answered the claim.
+// answering wraps an experiment as a probe's Run function. The experiment tests the optional
+// driver interface D. If it returns an anomaly or ErrUnsupported, the wrapper records the
+// matching answer. If it returns nil, it must have answered the claim itself.
 func answering[D driver.Conn](claim boundary.Claim, experiment func(context.Context, *bench.Bench) error) func(context.Context, *bench.Bench) error {
 	return func(ctx context.Context, b *bench.Bench) error {
 		err := experiment(ctx, b)
@@ -59,8 +60,9 @@ func answering[D driver.Conn](claim boundary.Claim, experiment func(context.Cont
 }
 
 // hiddenByWrapper reports whether the boundary declares support for the claim, although the
-// connection lacks D. That happens if a wrapper from before D existed uses the boundary of the
-// adapter that it wraps. An upgrade must not fail such a wrapper's tests.
+// connection doesn't implement D. That happens with a user's wrapper around an adapter, if it
+// was written before D existed and reuses the adapter's boundary. Upgrading Onceline must not
+// fail such a wrapper's tests.
 func hiddenByWrapper[D driver.Conn](ctx context.Context, b *bench.Bench, claim boundary.Claim) bool {
 	if declared := b.Target.Boundary.Entries[claim].Declared; declared == "" || declared == boundary.Unsupported {
 		return false
@@ -74,9 +76,9 @@ func hiddenByWrapper[D driver.Conn](ctx context.Context, b *bench.Bench, claim b
 	return !implements
 }
 
-// eventually calls check until it succeeds or the broker has had ample time, and returns the
-// last error. It retries anomalies and errors that can be temporary. The pause doubles, which
-// bounds the number of requests.
+// eventually calls check until it succeeds or Bench.LongWait has passed, and returns the last
+// error. It retries only after anomalies and temporary errors. The pause between calls doubles,
+// which limits the number of requests.
 func eventually(ctx context.Context, b *bench.Bench, check func() error) error {
 	limit := b.LongWait() + b.Target.SlowStart
 	for pause, waited := 20*time.Millisecond, time.Duration(0); ; pause *= 2 {
@@ -93,15 +95,16 @@ func eventually(ctx context.Context, b *bench.Bench, check func() error) error {
 	}
 }
 
-// temporary reports whether a retry may succeed. A broker can take a moment to notice that a
-// receiver has closed, and meanwhile a scan is incomplete and a replay conflicts.
+// temporary reports whether a retry after err may succeed. A broker can take a moment to notice
+// that a receiver has closed. Until then, a scan returns ErrIncomplete and a replay returns
+// ErrConflict.
 func temporary(err error) bool {
 	return errors.Is(err, broker.ErrIncomplete) || errors.Is(err, broker.ErrConflict) ||
 		errors.Is(err, broker.ErrUnavailable) || errors.Is(err, broker.ErrBusy)
 }
 
-// group is the probe's consumer group, with a connection that has seen no Ensure, like an
-// operator's.
+// group is the probe's consumer group. Its connection is not the one that created the group,
+// just as an operator's tool has its own connection.
 type group struct {
 	*bench.Bench
 	entity broker.Entity
@@ -121,9 +124,9 @@ func newGroup(ctx context.Context, b *bench.Bench, e broker.Entity) (*group, err
 	return &group{b, e, conn, pub}, err
 }
 
-// settleAll receives from r until it has settled each of ms with the action. If a lease ends
-// too early on a busy machine, it settles the redelivery. held are deliveries that r has
-// already returned.
+// settleAll receives from r until it has settled each of ms with the action. It starts with
+// held, the deliveries that r has already returned. If a lease expires too early on a busy
+// machine, it settles the redelivery.
 func (g *group) settleAll(ctx context.Context, r broker.Receiver, ms []broker.Message, action broker.Action, held ...broker.Delivery) error {
 	for open := slices.Clone(ms); len(open) > 0; held = held[1:] {
 		if len(held) == 0 {

@@ -22,8 +22,8 @@ var replayProbe = bench.Probe{
 	}},
 }
 
-// replayGap separates the replay's time from the messages before and after it. It allows for
-// a broker's clock that differs slightly from the suite's.
+// replayGap is the time between the replay's start time and the messages that are published
+// before and after it. It allows for a broker's clock that differs slightly from the suite's.
 const replayGap = time.Second
 
 // probeReplay looks for a replay that skips messages, starts too early or does nothing.
@@ -36,7 +36,7 @@ func probeReplay(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	// Save the waiting if the broker keeps no history.
+	// A dry run shows at once, without the waits below, whether the broker can replay at all.
 	_, err = broker.Replay(ctx, g.conn, g.entity, broker.ReplayOptions{Since: b.Now().Add(-time.Minute), DryRun: true})
 	if errors.Is(err, broker.ErrUnsupported) {
 		return err

@@ -13,8 +13,8 @@ import (
 // smallLimit is the body size limit that probes request, in bytes.
 const smallLimit = 4096
 
-// limited is Bench.Setup with a body size limit of smallLimit, or the broker's own if
-// none can be set. It returns the limit, or 0 if that is unknown.
+// limited is like Bench.Setup, but requests a body size limit of smallLimit. If the broker
+// doesn't support that, its own limit applies. It returns the limit, or 0 if that is unknown.
 func limited(ctx context.Context, b *bench.Bench) (bench.Endpoints, int, error) {
 	e, err := b.Setup(ctx, func(w *broker.Entity) { w.MaxBody = smallLimit })
 	if !errors.Is(err, broker.ErrUnsupported) {
@@ -45,7 +45,7 @@ var batchProbe = bench.Probe{
 // probeBatch looks for one bad message that makes its whole batch fail, or be reported as
 // failed although the others are stored.
 //
-// It bypasses the toolkit's validation, publishes a batch with one oversized body in the
+// It bypasses package driver's size check, publishes a batch with one oversized body in the
 // middle, and compares the receipts with the deliveries.
 func probeBatch(ctx context.Context, b *bench.Bench) error {
 	e, limit, err := limited(ctx, b)

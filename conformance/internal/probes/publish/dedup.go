@@ -32,8 +32,9 @@ var verdictProbe = bench.Probe{
 // probeVerdict looks for a retry that is stored as a new message, and for two different
 // messages that are treated as one.
 //
-// It publishes a message, the same message again, its ID with another body, and its body
-// with another ID. It then counts the copies. The receipts show what the producer learns.
+// It publishes a message, the same message again, its ID with another body, and its body with
+// another ID. It then counts the stored copies, and checks whether the receipts identify the
+// duplicates.
 func probeVerdict(ctx context.Context, b *bench.Bench) error {
 	e, err := b.Setup(ctx, nil)
 	if err != nil {
@@ -97,8 +98,8 @@ var scopeProbe = bench.Probe{
 	}},
 }
 
-// probeScope looks for a retry that is stored again because it takes another route than
-// the first attempt.
+// probeScope finds the scope of deduplication. A retry outside that scope, such as with another
+// key or topic, is stored again.
 //
 // It repeats an ID with the same key, with another key, and on a sibling topic of the
 // same entity. The scope is the widest of these that still detects the duplicate.

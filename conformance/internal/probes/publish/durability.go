@@ -12,9 +12,10 @@ import (
 	"github.com/onceline/onceline/conformance/report"
 )
 
-// elections is how long the other nodes get to take over, in multiples of the target's
-// patience. NATS, whose patience is one second, has needed 16 s (NATS-F-46). recovery is
-// the wait, in the same unit, once the node is back and has caught up.
+// These are waits of probeReplicated, in multiples of Bench.Patience. elections is how long the
+// other nodes get to take over from the killed one. NATS, whose patience is one second, has
+// needed 16 s (NATS-F-46). recovery is how long to wait for missing messages once the node is
+// back and has caught up.
 const elections, recovery = 25, 10
 
 var replicatedProbe = bench.Probe{
@@ -37,8 +38,9 @@ func probeReplicated(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	// A receiver whose node is killed may remain the active consumer for a long time
-	// (RMS-F-19). The messages that wait for it would seem to be on only that node.
+	// Close the receiver, because it may remain the active consumer long after its node is
+	// killed (RMS-F-19). The messages that wait for it would then seem to be stored only on that
+	// node.
 	if err := e.Rcv.Close(ctx); err != nil {
 		return fmt.Errorf("close the receiver: %w", err)
 	}
@@ -119,7 +121,8 @@ var documentedProbe = bench.Probe{
 	}},
 }
 
-// probeDocumented runs no experiment, because no target has two regions.
+// probeDocumented marks publish.region as not verifiable. It runs no experiment, because no
+// target has two regions.
 func probeDocumented(_ context.Context, b *bench.Bench) error {
 	b.NotVerifiable(boundary.PublishRegion, "the target has only one region; the declared answer comes from the vendor's documentation")
 	return nil
@@ -162,8 +165,8 @@ func probeDurable(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	// The marker may overtake messages with other keys, so keep receiving until nothing
-	// more arrives.
+	// The sentinel that Copies publishes may overtake messages with other keys, so keep
+	// receiving until nothing more arrives.
 	for len(copies) < len(ms) {
 		ds, err := b.Receive(ctx, after.Rcv, 64, 2*b.Patience())
 		if err != nil {

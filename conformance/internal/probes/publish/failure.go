@@ -139,9 +139,9 @@ func probePublishCancel(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// givenUp publishes m under a fault, and cancels the call once the fault has matched.
-// quick reports whether Publish then returned promptly. It uses its own connection,
-// because that may keep waiting for the response.
+// givenUp publishes m under a fault, and cancels the call once the fault has matched. quick
+// reports whether Publish then returned promptly. It opens a new connection, because the dropped
+// request or response may leave that connection blocked.
 func givenUp(ctx context.Context, b *bench.Bench, m broker.Message, kind target.FaultKind) (r broker.Receipt, quick bool, err error) {
 	p, err := b.NewPublisher(ctx)
 	if err != nil {
@@ -171,7 +171,8 @@ func givenUp(ctx context.Context, b *bench.Bench, m broker.Message, kind target.
 	return r, time.Since(since) < bench.AnswerWithin/2, nil
 }
 
-// horizon is an ID's age at the retry, as a multiple of the dedup window.
+// horizon is how long probeRetryHorizon waits before its retry, as a multiple of the dedup
+// window.
 const horizon = 1.25
 
 var retryHorizonProbe = bench.Probe{
@@ -188,9 +189,8 @@ var retryHorizonProbe = bench.Probe{
 // has forgotten the ID.
 //
 // It publishes through broker.Retry, waits longer than the window, and publishes the same
-// message again. A second message is retried without broker.Retry, to show that the
-// danger is real. If the broker doesn't deduplicate, the probe drops a response instead,
-// and broker.Retry must not resend.
+// message again. As a control, it retries a second message without broker.Retry. If the broker
+// doesn't deduplicate, the probe drops a response instead, and broker.Retry must not resend.
 func probeRetryHorizon(ctx context.Context, b *bench.Bench) error {
 	e, err := b.Setup(ctx, func(w *broker.Entity) { w.Window = b.Target.Window })
 	if errors.Is(err, broker.ErrUnsupported) {
@@ -242,8 +242,9 @@ func probeRetryHorizon(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// unguarded is probeRetryHorizon for a broker that doesn't deduplicate. guard has its own
-// connection, because that may keep waiting for the lost response.
+// unguarded answers probeRetryHorizon's claim for a broker that doesn't deduplicate. guard is
+// the publisher that broker.Retry wraps. It must have its own connection, which may stay blocked
+// waiting for the lost response.
 func unguarded(ctx context.Context, b *bench.Bench, e bench.Endpoints, guard broker.Publisher) error {
 	if b.Instance.Inject == nil {
 		b.Skip(bench.NoFaults(b.Instance), boundary.PublishRetryHorizon)

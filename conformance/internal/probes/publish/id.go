@@ -11,17 +11,17 @@ import (
 	"github.com/onceline/onceline/conformance/internal/bench"
 )
 
-// longIDs returns IDs that are one byte longer than the brokers' ID fields, and IDs of
-// the maximum length. Some of the latter use characters that most encodings expand. The
-// longest come in pairs that differ only in their last byte.
+// longIDs returns IDs that are one byte longer than the ID fields of the known brokers, and IDs
+// of the maximum length. Some of the longest use characters that grow when they are escaped. The
+// longest come in pairs that differ only in their last byte, which exposes truncation.
 func longIDs() []string {
 	long := strings.Repeat("0123456789abcdef", broker.MaxID/16)
 	wide := strings.Repeat("é ", broker.MaxID/3) + "!"
 	return []string{long[:129], long[:256], long[:broker.MaxID], long[:broker.MaxID-1] + "!", wide, wide[:len(wide)-1] + "?"}
 }
 
-// awkwardIDs returns IDs that an SDK or a broker might trim, fold, escape, unescape or
-// interpret. Some would then equal each other.
+// awkwardIDs returns IDs that an SDK or a broker might trim, case-fold, escape, unescape or
+// interpret. Such a change would make some of them equal to each other.
 func awkwardIDs() []string {
 	return []string{
 		"a b", "a%20b", "a+b", "a  b", " a b", "a b ", "A B",
@@ -32,8 +32,9 @@ func awkwardIDs() []string {
 	}
 }
 
-// lookalikes are the header names in which brokers, plugins and SDKs keep a dedup ID, and
-// one that makes a publish conditional on such an ID.
+// lookalikes are header names that brokers, plugins and SDKs use for a dedup ID.
+// Nats-Expected-Last-Msg-Id is included too, because it makes a publish conditional on such an
+// ID.
 var lookalikes = []string{"MessageDeduplicationId", "MessageId", "Nats-Expected-Last-Msg-Id", "Nats-Msg-Id",
 	"deduplicationId", "message-id", "nats-msg-id", "x-deduplication-header", "x-message-deduplication"}
 
@@ -68,9 +69,9 @@ var idsProbe = bench.Probe{
 // messages look the same or a dedup store sees another ID. It also looks for a user
 // header that is mistaken for the ID.
 //
-// It publishes IDs of many lengths and character sets, each twice and with a distinct
-// body. It then publishes messages with headers named like the vendors' dedup fields.
-// Their value is another message's ID, or is shared by two messages.
+// It publishes IDs of many lengths and character sets, each twice and with a distinct body. It
+// then publishes messages with headers named like the vendors' dedup fields. The value of such a
+// header is another message's ID, or is the same for two messages.
 func probeIDs(ctx context.Context, b *bench.Bench) error {
 	e, err := b.Setup(ctx, nil)
 	if err != nil {

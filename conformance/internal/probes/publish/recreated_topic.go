@@ -13,8 +13,8 @@ import (
 	"github.com/onceline/onceline/internal/sleep"
 )
 
-// nameReserved is longer than any broker reserves a deleted topic's name, which is 60 s
-// on SQS.
+// nameReserved is how long to wait before a deleted topic's name can be reused on any broker.
+// SQS reserves it longest, for 60 s.
 const nameReserved = 61 * time.Second
 
 var recreatedTopicProbe = bench.Probe{
@@ -60,7 +60,7 @@ func probeRecreatedTopic(ctx context.Context, b *bench.Bench) error {
 		}
 	}
 
-	// A broker may finish the deletion in the background, so every round ensures again.
+	// A broker may finish the deletion in the background, so call Ensure again in every round.
 	end := time.Now().Add(b.LongWait())
 	for round := 1; ; round++ {
 		missing := admin.Ensure(ctx, entity)

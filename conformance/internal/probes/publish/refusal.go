@@ -17,10 +17,11 @@ import (
 )
 
 const (
-	// strangerWithin is the timeout for a client with wrong credentials. RabbitMQ takes 3 s
-	// per node to refuse it (RMQ-F-120).
+	// strangerWithin is the timeout for a client with wrong credentials. RabbitMQ takes 3 s per
+	// node to refuse such a client (RMQ-F-120).
 	strangerWithin = 20 * time.Second
-	// unsentWithin is how long a fault waits for a request that should not have been sent.
+	// unsentWithin is the timeout of an oversized publish. If the adapter sends that request at
+	// all, the probe's fault drops it, and no response arrives.
 	unsentWithin = 2 * time.Second
 	// createWithin is how long to wait for a topic that a publish may have created.
 	createWithin = 200 * time.Millisecond
@@ -39,15 +40,15 @@ var oversizeProbe = bench.Probe{
 // probeOversize looks for an oversized body that breaks the connection, and so loses the
 // responses to all messages in flight.
 //
-// It publishes a body that is one byte too large while a fault matches every publish,
-// which shows whether anything was sent. It then publishes that body between two valid
-// messages, followed by a third.
+// It publishes a body that is one byte too large while a fault drops every publish request. The
+// fault's hit count shows whether the adapter sent anything. It then publishes that body in a
+// batch between two valid messages, and finally one more valid message.
 func probeOversize(ctx context.Context, b *bench.Bench) error {
 	e, limit, err := limited(ctx, b)
 	if err != nil {
 		return err
 	}
-	// Prefer the limit that the adapter reports, which may allow for more than the body.
+	// Prefer the limit that the adapter reports, which may also count encoding overhead.
 	limit = cmp.Or(e.Pub.Limits().Encoded, e.Pub.Limits().Body, limit)
 	if limit == 0 || limit > bench.MaxBody {
 		b.NotVerifiable(boundary.PublishOversize, "the broker's body size limit is unknown or too large to try: %d bytes", limit)
@@ -383,12 +384,12 @@ func pushedBack(ctx context.Context, b *bench.Bench, e bench.Endpoints) (m broke
 	return m, r, fmt.Errorf("the topic accepted %s, but should have room for only one", bench.Amount(fillWith, "message", "messages"))
 }
 
-// fillWith is how many messages to send to a topic with room for one, because a broker
-// may enforce its limit slightly late.
+// fillWith is the maximum number of messages to send to a topic that has room for one. More than
+// two may be needed, because a broker may enforce its limit slightly late.
 const fillWith = 100
 
-// cameOf drains r and counts the deliveries of id. It needs no marker message, so it
-// works on a full topic.
+// cameOf drains r and returns how often message id was delivered. Unlike Bench.Copies it
+// publishes no sentinel message, so it works on a full topic.
 func cameOf(ctx context.Context, b *bench.Bench, r broker.Receiver, id string) (n int, err error) {
 	within := 2 * b.Patience()
 	for {

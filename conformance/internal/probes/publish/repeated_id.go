@@ -14,7 +14,7 @@ import (
 	"github.com/onceline/onceline/internal/sleep"
 )
 
-// takenWithin is how long untilTaken retries.
+// takenWithin is how long publishUntilAccepted retries.
 const takenWithin = 20 * time.Second
 
 // untilTaken publishes m until its receipt is successful. Like an application, it retries
@@ -54,11 +54,10 @@ var waysProbe = bench.Probe{
 	}},
 }
 
-// probeWays looks for a duplicate that escapes deduplication because it arrives by
-// another route.
+// probeWays looks for three kinds of duplicate that a broker's deduplication can miss.
 //
-// It sends the same ID from two live producers in turn, twice in one call, and with
-// another ordering key. A failed receipt from that call is retried.
+// It sends the same ID from two running producers in turn, twice in one batch, and with two
+// different ordering keys. If a message of the batch fails, it is retried.
 func probeWays(ctx context.Context, b *bench.Bench) error {
 	e, err := b.Setup(ctx, nil)
 	if err != nil {
@@ -117,8 +116,8 @@ var otherTopicProbe = bench.Probe{
 	}},
 }
 
-// probeOtherTopic looks for a retry to another topic that gives a consumer of both topics
-// the message twice.
+// probeOtherTopic tests whether a retry to a different topic is deduplicated. If not, a consumer
+// of both topics gets the message twice.
 //
 // It publishes the same ID to two topics, which share an entity if the broker supports
 // that. It then counts the deliveries from both.
@@ -188,9 +187,9 @@ var lostRequestProbe = bench.Probe{
 // probeLostRequest looks for a retry that is dropped as a duplicate although the first
 // request never arrived, because its ID or sequence number was used up.
 //
-// It drops a request and cuts its connection, or sends it into a frozen network and cuts
-// all connections. The same publisher then sends another message. It retries the first,
-// unless that receipt was successful, and the probe looks for both.
+// It drops a publish request and cuts its connection. On a target without Inject, it sends the
+// request into a frozen network and cuts all connections. The same publisher then sends a second
+// message, and retries the first unless its receipt was successful. Both messages must arrive.
 func probeLostRequest(ctx context.Context, b *bench.Bench) error {
 	e, err := b.Setup(ctx, nil)
 	if err != nil {

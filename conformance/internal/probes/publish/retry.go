@@ -214,8 +214,8 @@ var concurrentProbe = bench.Probe{
 }
 
 // probeConcurrent looks for a race in the broker's check of the ID. In twenty rounds, two
-// publishers on separate connections send the same ID at the same moment. One duplicate
-// decides the answer.
+// publishers on separate connections send the same ID at the same moment. A duplicate in any
+// round makes the answer Twice.
 func probeConcurrent(ctx context.Context, b *bench.Bench) error {
 	e, err := b.Setup(ctx, nil)
 	if err != nil {

@@ -20,7 +20,8 @@ var scheduledProbe = bench.Probe{
 	}},
 }
 
-// scheduleHorizon separates a short delay from scheduling.
+// scheduleHorizon is the smallest Limits.Delay for which the answer is Scheduled. With a lower
+// limit it is DelayOnly.
 const scheduleHorizon = 24 * time.Hour
 
 // probeScheduled looks for a message with NotBefore that is delivered early, or never.
@@ -42,7 +43,8 @@ func probeScheduled(ctx context.Context, b *bench.Bench) error {
 	soon, later := &ms[0], &ms[1]
 	soon.NotBefore, later.NotBefore = b.Now().Add(short), b.Now().Add(long)
 	if _, err := b.MustPublish(ctx, e.Pub, ms...); errors.Is(err, broker.ErrUnsupported) {
-		// A boundary from before NotBefore existed describes the broker, not the adapter.
+		// An adapter that predates Message.NotBefore may declare what its broker can do, without
+		// supporting it. Don't fail such an adapter.
 		if declared := b.Target.Boundary.Entries[claim].Declared; limit == 0 && declared != "" && declared != boundary.Unsupported {
 			b.NotVerifiable(claim, "the adapter sets no Limits.Delay here: %v", err)
 		} else {
@@ -59,7 +61,7 @@ func probeScheduled(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	if copies[soon.ID] == 0 { // a broker may look for due messages only now and then
+	if copies[soon.ID] == 0 { // a broker may check for due messages only at intervals
 		ds, err := b.Receive(ctx, e.Rcv, 1, b.LongWait())
 		if err != nil {
 			return err

@@ -12,21 +12,25 @@ import (
 	"github.com/onceline/onceline/conformance/internal/bench"
 )
 
-// windowAges are the ages at which IDs are retried, as fractions of the configured
-// window. In real time, the two ages closest to 1 set the resolution.
+// windowAges are the ages at which IDs are retried, as fractions of the configured window. On a
+// target without a manual clock, the two ages closest to 1 determine how precisely the window is
+// measured.
 var windowAges = []float64{0.25, 0.5, 0.75, 0.9, 0.95, 1.05, 1.1, 1.25, 1.5}
 
-// retry is a repeated publish of an ID whose age was between before and after.
+// retry is a repeated publish of an ID. The ID's age at that moment is known only to lie between
+// before and after.
 type retry struct {
 	id            string
 	verdict       broker.Verdict
 	before, after time.Duration
 }
 
-// windowOf derives from the delivered copies the greatest age at which an ID was
-// deduplicated, and the least age at which one was stored again. newFrom is -1 if none
-// was. It returns an error if a receipt contradicts the copies, or if an ID was forgotten
-// while an older one was still known.
+// windowOf brackets the real dedup window, from the retries and the number of copies that
+// arrived. knownTo is the greatest age at which an ID was deduplicated. newFrom is the least age
+// at which an ID was stored again, or -1 if none was.
+//
+// It returns an error if a receipt contradicts the number of copies, or if an ID was forgotten
+// at a younger age than that at which another was still known.
 func windowOf(retries []retry, copies map[string]int) (knownTo, newFrom time.Duration, err error) {
 	newFrom = -1
 	for _, r := range retries {
@@ -60,10 +64,10 @@ var windowProbe = bench.Probe{
 // probeWindow looks for a broker that forgets an ID before its configured window ends, so
 // that a legitimate retry creates a second message.
 //
-// It publishes one ID for each of several ages, and retries each at its age. The broker
-// should detect those within the window, and no others. With a manual clock, it repeats
-// that between the oldest known and the youngest forgotten age, until they are within 1%
-// of the window.
+// It publishes one ID for each of several ages, and retries each at its age. The broker should
+// detect the retries within the window, and no others. With a manual clock, the probe then
+// narrows the result. It tries ages between the oldest deduplicated one and the youngest
+// forgotten one, until those differ by at most 1% of the window.
 func probeWindow(ctx context.Context, b *bench.Bench) error {
 	e, window, err := windowed(ctx, b)
 	if err != nil {
@@ -108,8 +112,8 @@ func probeWindow(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// windowed is Bench.Setup with the target's dedup window. It returns the window, or 0 if
-// that can't be set.
+// windowed is like Bench.Setup, but requests Target.Window as the dedup window. It returns that
+// window, or 0 if it can't be set.
 func windowed(ctx context.Context, b *bench.Bench) (bench.Endpoints, time.Duration, error) {
 	window := b.Target.Window
 	e, err := b.Setup(ctx, func(w *broker.Entity) { w.Window = window })
@@ -120,8 +124,9 @@ func windowed(ctx context.Context, b *bench.Bench) (bench.Endpoints, time.Durati
 	return e, window, err
 }
 
-// unwindowed answers a claim about the window if the window can't be set. The answer is
-// None if even an immediate retry is stored again. Otherwise the claim is not verifiable.
+// unwindowed answers a claim about the dedup window on a target whose window can't be set. The
+// answer is None if even an immediate retry is stored again. Otherwise the claim is not
+// verifiable.
 func unwindowed(ctx context.Context, b *bench.Bench, e bench.Endpoints, id boundary.Claim) error {
 	m := b.Message()
 	if _, err := b.MustPublish(ctx, e.Pub, m); err != nil {
@@ -140,8 +145,9 @@ func unwindowed(ctx context.Context, b *bench.Bench, e bench.Endpoints, id bound
 	return nil
 }
 
-// span publishes an ID for each age, retries each at that age, and returns the result of
-// windowOf. ages must be ascending.
+// span publishes one ID for each of ages, and retries each ID at its age. It returns the
+// greatest age at which an ID was deduplicated, and the least at which one was stored again, or
+// -1. ages must be ascending.
 func span(ctx context.Context, b *bench.Bench, e bench.Endpoints, ages []time.Duration) (knownTo, newFrom time.Duration, err error) {
 	ms := b.Messages(len(ages))
 	start := b.Now()
@@ -176,7 +182,7 @@ func span(ctx context.Context, b *bench.Bench, e bench.Endpoints, ages []time.Du
 	return windowOf(retries, copies)
 }
 
-// narrow repeats span with ages between from and to.
+// narrow repeats measureWindow with ages between from and to, for a more precise result.
 func narrow(ctx context.Context, b *bench.Bench, e bench.Endpoints, from, to time.Duration) (knownTo, newFrom time.Duration, err error) {
 	const parts = 20
 	ages := make([]time.Duration, parts-1)
@@ -204,9 +210,9 @@ var windowAnchorProbe = bench.Probe{
 // producer that keeps retrying outlasts the window and creates a second message. If it
 // does, an ID may never become free.
 //
-// It retries one ID at three quarters of the window, and again after its end. Other IDs
-// are retried only once, to show that IDs are known at the first time and forgotten at
-// the second.
+// It retries one ID at three quarters of the window, and again after the window's end. Other IDs
+// are retried only once, as controls. They show that an ID is still known at the first of those
+// times, and forgotten at the second.
 func probeWindowAnchor(ctx context.Context, b *bench.Bench) error {
 	const id = boundary.PublishDedupWindowAnchor
 	e, window, err := windowed(ctx, b)
@@ -254,8 +260,9 @@ func probeWindowAnchor(ctx context.Context, b *bench.Bench) error {
 	return errors.New("this machine was too slow three times")
 }
 
-// anchor answers the claim from the copy counts of four IDs: retried at once, within the
-// window, after it, and at both of those times.
+// anchor answers publish.dedup.window.anchor from the number of stored copies of four IDs. soon
+// was retried at once, early within the window, late after the window, and both at both of the
+// last two times.
 func anchor(b *bench.Bench, window time.Duration, soon, early, late, both int) {
 	const id = boundary.PublishDedupWindowAnchor
 	seen := fmt.Sprintf("copies of an ID retried at once, at %s, at %s, and at both of these times: %d, %d, %d and %s", window*3/4, window*5/4, soon, early, late, bench.Amount(both, "copy", "copies"))

@@ -28,10 +28,10 @@ var settleDurableProbe = bench.Probe{
 
 // probeSettleDurable looks for confirmed acks that a broker crash undoes.
 //
-// It holds many messages and acks them a few at a time, as fast as the broker responds.
-// It kills the broker meanwhile, so that some acks were confirmed just before. After the
+// It receives many messages and acks them a few at a time, as fast as the broker responds. It
+// kills the broker meanwhile, so that some acks are confirmed just before the crash. After the
 // restart it waits for a lease and drains the subscription. The unacked messages must be
-// redelivered, or the absence of the acked ones proves nothing.
+// redelivered, or the absence of the acked ones would prove nothing.
 func probeSettleDurable(ctx context.Context, b *bench.Bench) error {
 	e, err := b.Setup(ctx, b.RelaxLease)
 	if err != nil {
@@ -40,9 +40,9 @@ func probeSettleDurable(ctx context.Context, b *bench.Bench) error {
 	if confirms, err := confirmsAcks(ctx, b, e, boundary.SettleDurable); !confirms {
 		return err
 	}
-	// A broker loses only the last milliseconds of acks, and the kill alone can take that
-	// long on a busy machine. So if a loss is declared, try several times with more
-	// messages.
+	// A crash loses only the acks of the last few milliseconds. On a busy machine, the kill
+	// itself can take that long, and so miss them. So if the adapter declares that acks can be
+	// lost, try several times and with more messages.
 	kills, stock := 1, 30
 	if b.Target.Boundary.Entries[boundary.SettleDurable].Declared == boundary.Redelivered {
 		kills, stock = 7, 120
@@ -85,8 +85,9 @@ func confirmsAcks(ctx context.Context, b *bench.Bench, e bench.Endpoints, claim 
 	}
 }
 
-// ackedAndKilled kills the broker once while stock messages are being acked. It returns
-// the number of confirmed acks, and how many of those messages were redelivered.
+// ackedAndKilled receives count messages, and kills the broker while they are being acked. It
+// returns new endpoints, the number of confirmed acks, and how many of those messages were
+// redelivered.
 func ackedAndKilled(ctx context.Context, b *bench.Bench, e bench.Endpoints, stock int) (after bench.Endpoints, n, again int, err error) {
 	acked, open, err := killUnderAcks(ctx, b, e, stock)
 	if err != nil {
@@ -116,8 +117,9 @@ func ackedAndKilled(ctx context.Context, b *bench.Bench, e bench.Endpoints, stoc
 	return e, len(acked), again, nil
 }
 
-// receiveStock publishes n messages and receives them. It records only the publishes, so
-// that the history stays short but a redelivery still has an origin.
+// receiveStock publishes n messages and receives them. To keep the history short, it records no
+// receipts or deliveries. It does record the publishes, so that a later redelivery doesn't look
+// like a message that was never published.
 func receiveStock(ctx context.Context, b *bench.Bench, e bench.Endpoints, n int) ([]broker.Delivery, error) {
 	ms := b.Messages(n)
 	for i := range ms {
@@ -139,12 +141,12 @@ func receiveStock(ctx context.Context, b *bench.Bench, e bench.Endpoints, n int)
 	return ds, nil
 }
 
-// killUnderAcks kills the broker while stock deliveries are being acked. It returns the
-// IDs whose acks were confirmed, and those whose acks were never sent.
+// killUnderAcks receives count messages, and kills the broker while they are being acked. It
+// returns the IDs whose acks were confirmed, and the IDs whose acks were never sent.
 func killUnderAcks(ctx context.Context, b *bench.Bench, e bench.Endpoints, stock int) (acked, open map[string]bool, err error) {
-	// A broker that flushes periodically writes the first change after a quiet period at
-	// once, and delays later changes. On a busy machine that first write can include
-	// several acks.
+	// A broker that flushes periodically writes the first change after a quiet period at once,
+	// and delays later changes. On a busy machine that first write can include several acks. So
+	// wait for two batches of acks before the kill.
 	const enough = 2 * aFew // acks before the kill
 	const quiet = 250 * time.Millisecond
 	for n := range bench.Attempts {
@@ -189,7 +191,7 @@ type ackRun struct {
 	failed      error           // the first ack that wasn't confirmed
 }
 
-// aFew is how many deliveries are acked at a time.
+// aFew is the number of deliveries that each Settle call acks.
 const aFew = 6
 
 // ackAll acks deliveries, a few at a time, until an ack isn't confirmed. It closes begun
@@ -223,8 +225,9 @@ func ackAll(ctx context.Context, r broker.Receiver, ds []broker.Delivery, enough
 	return run
 }
 
-// askedAlone is the timeout of each of two acks while the other nodes are frozen.
-// Together they must be shorter than a lease, and than the cluster's failure detection.
+// askedAlone is the timeout of each of the two acks that are sent while the other nodes are
+// frozen. Both together must end before the lease expires, and before the cluster detects a node
+// failure.
 const askedAlone = 750 * time.Millisecond
 
 var settleReplicatedProbe = bench.Probe{
@@ -240,9 +243,10 @@ var settleReplicatedProbe = bench.Probe{
 // probeSettleReplicated looks for a confirmed ack that is on only one node, and so is
 // lost if that node dies.
 //
-// That window is too short to hit, so the probe widens it by freezing all other nodes. It
-// then acks, and repeats the ack because a broker may confirm the repeat from memory. An
-// earlier ack shows that the receiver normally gets confirmations.
+// The time between confirmation and replication is too short to kill a node in. So the probe
+// freezes all other nodes, which prevents replication. It then acks, and repeats the ack,
+// because a broker may confirm the repeat from memory. An earlier ack shows that the receiver
+// normally gets confirmations.
 func probeSettleReplicated(ctx context.Context, b *bench.Bench) error {
 	if b.Instance.Settler == nil {
 		b.NotVerifiable(boundary.SettleReplicated, "the target's nodes can't be stopped one by one")
@@ -285,7 +289,8 @@ func probeSettleReplicated(ctx context.Context, b *bench.Bench) error {
 	return goOn()
 }
 
-// endsAtSettler is Bench.Setup with a connection to the node that confirms acks.
+// endsAtSettler is like Bench.Setup, but connects to the node that confirms the subscription's
+// acks. It also returns that node.
 func endsAtSettler(ctx context.Context, b *bench.Bench) (node target.Node, e bench.Endpoints, err error) {
 	if e.Conn, err = b.Ensure(ctx, b.RelaxLease); err != nil {
 		return node, e, err

@@ -30,9 +30,9 @@ var finalProbe = bench.Probe{
 // probeFinal looks for a redelivery after a confirmed ack. It checks after three leases,
 // on a new connection, and after a broker restart.
 //
-// deliver.redeliver.after-confirmed-ack covers every kind of ack: a single one, a batch,
-// that of a redelivery, one after an Extend, and one right before a disconnect or a
-// restart, which leaves the broker no time to persist it.
+// settle.final tests a single ack. deliver.redeliver.after-confirmed-ack also tests a batch of
+// acks, the ack of a redelivery, and an ack after an Extend. Finally it tests acks right before
+// a disconnect and right before a restart, which leave the broker little time to persist them.
 func probeFinal(ctx context.Context, b *bench.Bench) error {
 	e, err := b.Setup(ctx, nil)
 	if err != nil {
@@ -100,12 +100,13 @@ func probeFinal(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// finality tracks the messages whose acks were confirmed.
+// finality records, for probeFinal, the messages whose acks were confirmed and which of them
+// were redelivered.
 type finality struct {
 	b     *bench.Bench
-	alone string            // the message that settle.final is about
-	acked map[string]string // how each was acked
-	again map[string]string // the event after which each was redelivered
+	alone string            // the ID of the singly acked message, which decides settle.final
+	acked map[string]string // by ID, a description of how the message was acked
+	again map[string]string // by ID, the event after which the message was redelivered
 }
 
 // ack acks all of ds in one call, and repeats it until the Pending acks are Confirmed.
@@ -177,7 +178,8 @@ func (f *finality) ackInEveryWay(ctx context.Context, e bench.Endpoints) error {
 	return f.ack(ctx, e.Rcv, "acked after an Extend", d)
 }
 
-// ackLast acks a new message, right before the caller disconnects or restarts the broker.
+// ackLast publishes, receives and acks a new message. The caller then disconnects or restarts
+// the broker at once.
 func (f *finality) ackLast(ctx context.Context, e bench.Endpoints, how string) error {
 	d, err := f.b.PublishAndReceive(ctx, e)
 	if err != nil {

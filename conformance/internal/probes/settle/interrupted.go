@@ -31,9 +31,9 @@ var settleOnItsWayProbe = bench.Probe{
 // probeSettleOnItsWay looks for a guessed outcome: an ack that was lost, or was cancelled
 // in flight, and is reported as successful or as LeaseLost.
 //
-// It drops one ack's request, cancels the call, and repeats the ack. It delays another
-// ack until its call is cancelled, waits for it to arrive, and repeats it. A new
-// connection shows which acks took effect.
+// It drops one ack's request, cancels the call, and repeats the ack. For a second ack, it delays
+// the request and cancels the call meanwhile. It repeats that ack once the request has arrived.
+// The redeliveries on a new connection then show which acks took effect.
 func probeSettleOnItsWay(ctx context.Context, b *bench.Bench) error {
 	e, err := b.Setup(ctx, b.RelaxLease)
 	if err != nil {
@@ -82,8 +82,8 @@ func lostAck(ctx context.Context, b *bench.Bench, e bench.Endpoints) (d broker.D
 	return d, first, again, err
 }
 
-// interrupted acks d under a fault, and cancels the call as soon as the fault has
-// matched. It then calls then, and repeats the ack.
+// interrupted acks d under the fault f, and cancels the call as soon as the fault has matched.
+// It then calls beforeRepeat, and repeats the ack. It returns the outcomes of both acks.
 func interrupted(ctx context.Context, b *bench.Bench, e bench.Endpoints, d *broker.Delivery, f target.Fault, then func(target.Injection) error) (first, again broker.Outcome, err error) {
 	i, err := b.Inject(f)
 	if err != nil {
@@ -110,21 +110,21 @@ func interrupted(ctx context.Context, b *bench.Bench, e bench.Endpoints, d *brok
 	return first, b.Settle(ask, e.Rcv, d, broker.Ack, 0), nil
 }
 
-// errLeaseOver invalidates an attempt, because an ack after the lease is the subject of
-// another claim.
+// errLeaseOver means that the lease expired before the ack was repeated. The attempt then
+// doesn't count, because other claims test acks after the lease.
 var errLeaseOver = errors.New("the lease ended before the ack could be repeated: this machine is too slow for the probe")
 
 // errTakenBack means that a delayed request never arrived, because cancelling its context
 // aborted it.
 var errTakenBack = errors.New("the request was aborted when its context ended")
 
-// cancelledAck acks a new delivery, and cancels the call while a fault delays the
-// request. It returns that outcome, and the outcome of a repeat after the request has
-// arrived. It counts other deliveries in again.
+// cancelledAck acks a new delivery, and cancels the call while a fault delays the request. It
+// returns the outcome of that call, and the outcome of a repeated ack after the request has
+// arrived. It counts any other deliveries in the map again.
 //
-// If the first ack is confirmed anyway, the delay was too short for this machine, and
-// cancelledAck doubles it. If cancelling aborts the request, as with HTTP, it lets the
-// request through and drops the response instead.
+// If the first ack is confirmed anyway, the delay was too short for this machine, and the
+// attempt is repeated with twice the delay. If cancelling aborts the request, as with HTTP, the
+// request is let through and its response is dropped instead.
 func cancelledAck(ctx context.Context, b *bench.Bench, e bench.Endpoints, again map[string]int) (d broker.Delivery, os [2]broker.Outcome, err error) {
 	arrived := func(i target.Injection) error {
 		within := time.Now().Add(time.Second)
@@ -136,7 +136,7 @@ func cancelledAck(ctx context.Context, b *bench.Bench, e bench.Endpoints, again 
 				return context.Cause(ctx)
 			}
 		}
-		// Wait for a message's round trip, so that the broker has also applied the ack.
+		// Pass another message through the broker, so that it has had time to apply the ack.
 		m := b.Message()
 		if _, err := b.MustPublish(ctx, e.Pub, m); err != nil {
 			return err
@@ -183,8 +183,8 @@ func cancelledAck(ctx context.Context, b *bench.Bench, e bench.Endpoints, again 
 	return d, os, err
 }
 
-// only receives until the message id arrives. It acks all other deliveries and counts
-// them in again.
+// only receives until the message id arrives, and returns its delivery. It acks all other
+// deliveries, and counts them in the map again.
 func only(ctx context.Context, b *bench.Bench, e bench.Endpoints, id string, again map[string]int) (broker.Delivery, error) {
 	for {
 		d, err := b.MustReceive(ctx, e.Rcv)
@@ -257,9 +257,9 @@ var afterReconnectProbe = bench.Probe{
 // probeAfterReconnect looks for an ack after a reconnect that is reported as successful
 // but has no effect, or that settles another message.
 //
-// It receives a message and cuts the receiver's connection, at its next request if single
-// requests can fail. Once messages arrive over the new connection, it acks the old
-// delivery and checks whether that message is redelivered.
+// It receives a message and cuts the receiver's connection. If the target can inject faults into
+// single requests, the cut happens at the receiver's next request. Once messages arrive over the
+// new connection, it acks the old delivery and checks whether that message is redelivered.
 func probeAfterReconnect(ctx context.Context, b *bench.Bench) error {
 	e, err := b.Setup(ctx, nil)
 	if err != nil {

@@ -25,10 +25,10 @@ var rebalanceProbe = bench.Probe{
 // owner's position. Moving it forward skips unprocessed messages, and moving it back
 // redelivers processed ones.
 //
-// One receiver takes messages from four partitions. A second joins and takes over some of
-// them. It acks the messages of its first partition, and no others. The old owner then
-// acks all of its deliveries, the new owner leaves, and the probe compares the
-// redeliveries with the expected ones.
+// One receiver takes messages from four partitions. A second receiver joins and takes over some
+// of the partitions. It acks the messages of one partition, and no others. The old owner then
+// acks all of its deliveries, and the new owner leaves. Exactly the messages that the new owner
+// left unsettled should be redelivered.
 func probeRebalance(ctx context.Context, b *bench.Bench) error {
 	if !b.Target.Exclusive {
 		b.NotApplicable(boundary.FenceRebalance, "messages are delivered individually, so there is no partition assignment to lose")
@@ -82,8 +82,9 @@ func probeRebalance(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// takenAway receives with the new owner until nothing more arrives, and acks the messages
-// of the first partition. It returns the acked IDs and the others.
+// takenAway receives on next, the new owner of some partitions, until nothing more arrives. If
+// next got several partitions, it acks the messages of the first. It returns the IDs that it
+// acked and the IDs that it left unsettled.
 func takenAway(ctx context.Context, b *bench.Bench, next broker.Receiver) (done, open map[string]bool, err error) {
 	var got []broker.Delivery
 	within := 3*b.Patience() + 2*b.Target.Session + 5*time.Second
@@ -118,8 +119,8 @@ func takenAway(ctx context.Context, b *bench.Bench, next broker.Receiver) (done,
 	return done, open, b.MustAckAll(ctx, next, settle)
 }
 
-// comeAll receives and acks until every ID in open has arrived, allowing time for a
-// rebalance, and then drains the subscription. It returns the deliveries per ID.
+// comeAll receives and acks until every ID in open has arrived, allowing time for a rebalance.
+// It then drains the subscription, and returns how often each ID was delivered.
 func comeAll(ctx context.Context, b *bench.Bench, e bench.Endpoints, open map[string]bool) (map[string]int, error) {
 	again := map[string]int{}
 	missing := len(open)

@@ -34,10 +34,11 @@ var settleAgainProbe = bench.Probe{
 // probeSettleAgain looks for a second ack that reports a lost message, a nack after an
 // ack that causes a redelivery, and a bad settlement that spoils the rest of its batch.
 //
-// It acks one delivery twice, and acks and then nacks another. It then settles four in
-// one call, of which two are bad: that nack again, and a dead-letter without a
-// destination. If the broker accepts the dead-letter, another call has a nack with an
-// impossible delay. Finally a new connection shows which messages are redelivered.
+// It acks one delivery twice, and acks and then nacks another. It then sends four settlements in
+// one call. Two are valid acks. The others are invalid: the same nack again, and a dead-letter
+// on a subscription without a dead-letter topic. If the broker accepts that dead-letter, a
+// second call uses a nack with an impossible delay instead. Finally a new connection shows which
+// messages are redelivered.
 func probeSettleAgain(ctx context.Context, b *bench.Bench) error {
 	e, err := b.Setup(ctx, nil)
 	if err != nil {
@@ -108,16 +109,19 @@ func answerDouble(b *bench.Bench, o broker.Outcome, again int) {
 	}
 }
 
-// partBad sends two valid and two invalid settlements in one call. spent is a delivery
-// that is already acked. If the broker can dead-letter without configuration, a second
-// call has a nack whose delay no broker supports.
+// partBad sends two valid acks and two invalid settlements in one call, and returns all four
+// with their outcomes. One invalid settlement is a nack of spent, a delivery that is already
+// acked. The other is a dead-letter without a dead-letter topic.
+//
+// If the broker accepts that dead-letter, a second call sends two acks and a nack whose delay no
+// broker supports. Those are appended to the result.
 func partBad(ctx context.Context, b *bench.Bench, e bench.Endpoints, spent *broker.Delivery) ([]broker.Settlement, error) {
 	ds, err := b.Hold(ctx, e.Pub, e.Rcv, 3)
 	if err != nil {
 		return nil, err
 	}
-	// The action that is refused is for the last message, so that it blocks no other on an
-	// ordered broker.
+	// Dead-letter the last message, so that its refusal blocks no other message on an ordered
+	// broker.
 	s, err := settleWithBad(ctx, b, e, []broker.Settlement{
 		{Delivery: &ds[0], Action: broker.Ack},
 		{Delivery: spent, Action: broker.Nack},
@@ -161,8 +165,9 @@ func settleWithBad(ctx context.Context, b *bench.Bench, e bench.Endpoints, s []b
 	return s, nil
 }
 
-// answerPartBad answers the claim from the result of partBad. The acks are valid, s[1] is
-// invalid, and the other settlements may be either.
+// answerPartBad answers settle.batch.partial from the settlements that settleMixedBatch
+// returned. The acks in s are valid, and s[1] is invalid. The broker may accept or refuse the
+// others.
 func answerPartBad(b *bench.Bench, s []broker.Settlement, again map[string]int) {
 	answer := func(a boundary.Answer, format string, args ...any) {
 		b.Answer(boundary.SettleBatchPartial, a, format, args...)

@@ -50,12 +50,14 @@ var vendorStaleProbe = bench.Probe{
 	}},
 }
 
-// probeVendorStale is probeStale without the toolkit's fence, so that the late ack is
-// sent and the broker itself decides.
+// probeVendorStale is like probeStale, but turns off Onceline's check for expired deliveries.
+// The late ack is then sent, and the broker itself decides.
 func probeVendorStale(ctx context.Context, b *bench.Bench) error {
 	return stale(ctx, b, boundary.VendorSettleStale, boundary.VendorSettleForeign, true)
 }
 
+// stale runs the experiment of probeStale and probeVendorStale. id is the claim about the late
+// ack, and foreign is the claim about the current holder's delivery.
 func stale(ctx context.Context, b *bench.Bench, id, foreign boundary.Claim, unfenced bool) error {
 	pub, err := b.SetupPublisher(ctx, b.RelaxLease)
 	if err != nil {
@@ -78,7 +80,7 @@ func stale(ctx context.Context, b *bench.Bench, id, foreign boundary.Claim, unfe
 		if !held.Lease.IsZero() && !b.Now().Before(held.Lease) {
 			return errors.New("the holder's own lease ended before its nack: this machine is too slow for the probe")
 		}
-		// A failed nack tells the holder that it lost the message, which is a valid result.
+		// A failed nack is a valid result: the holder learns that it has lost the message.
 		b.Note("the holder's nack: %s: %v", nack.State, nack.Err)
 	}
 	came, err := b.Redelivered(ctx, pub, holder, held.ID)
@@ -106,8 +108,9 @@ func stale(ctx context.Context, b *bench.Bench, id, foreign boundary.Claim, unfe
 	return nil
 }
 
-// lateConsumer starts a consumer that will settle too late. With leases, it just waits in
-// this process. Without them, it is a process that can be frozen past its session.
+// lateConsumer starts a consumer that will settle too late. If deliveries have a lease, it is
+// simulated in this process and only has to wait. Otherwise it is a child process, which can be
+// frozen until its session expires.
 func lateConsumer(ctx context.Context, b *bench.Bench, unfenced bool) (bench.Consumer, error) {
 	if b.Target.Lease > 0 {
 		return b.ModelledConsumer(ctx, "the late consumer", unfenced)
@@ -115,16 +118,17 @@ func lateConsumer(ctx context.Context, b *bench.Bench, unfenced bool) (bench.Con
 	return b.StartConsumer(ctx, "the late consumer", unfenced)
 }
 
-// takeOver freezes late until its lease or session ends, and returns next's delivery of
-// the message.
+// takeOver freezes the consumer late until its lease or session has expired and the receiver
+// next has got message id. It returns next's delivery.
 func takeOver(ctx context.Context, b *bench.Bench, late bench.Consumer, next broker.Receiver, id string) (broker.Delivery, error) {
 	late.Freeze()
 	defer late.Thaw()
 	return b.Overtake(ctx, next, b.RelaxedLease(), id)
 }
 
-// superseded publishes a message, lets late receive it, and freezes late until a new
-// receiver has the message. It returns that receiver and its delivery.
+// superseded publishes a message and lets the consumer late receive it. It then freezes that
+// consumer until the message is redelivered to a new receiver. It returns that receiver and its
+// delivery.
 func superseded(ctx context.Context, b *bench.Bench, pub broker.Publisher, late bench.Consumer) (holder broker.Receiver, held broker.Delivery, err error) {
 	m := b.Message()
 	if _, err := b.MustPublish(ctx, pub, m); err != nil {

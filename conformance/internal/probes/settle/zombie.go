@@ -91,9 +91,10 @@ func probeBeforeRedelivery(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// pausable starts a consumer that the probe can freeze. That is a child process, unless
-// the broker has a manual clock. A child's fence wouldn't see that clock move, so the
-// consumer then runs in this process. ok is false if neither is possible.
+// pausable starts a consumer that the probe can freeze. ok is false if the target allows none.
+//
+// Normally the consumer is a child process. If the broker has a manual clock, it runs in this
+// process instead, because a child's lease check wouldn't see that clock advance.
 func pausable(ctx context.Context, b *bench.Bench, name string) (c bench.Consumer, ok bool, err error) {
 	switch {
 	case b.Instance.Advance != nil:
@@ -217,8 +218,9 @@ func answerZombie(b *bench.Bench, late []zombieSettle, noExtend bool) {
 	answerFence(b, late, noExtend)
 }
 
-// answerFence answers fence.zombie from all three settles. Sent counts as refused if it
-// had no effect, because a protocol without responses can't report more.
+// answerFence answers fence.zombie from the zombie's Extend, Nack and Ack. The outcome Sent
+// counts as Refused if the settle had no effect, because a protocol without responses can't
+// report a refusal.
 func answerFence(b *bench.Bench, late []zombieSettle, noExtend bool) {
 	var done, untold string
 	for i, z := range late {
@@ -227,7 +229,7 @@ func answerFence(b *bench.Bench, late []zombieSettle, noExtend bool) {
 		case z.effect:
 			b.Answer(boundary.FenceZombie, boundary.TakesEffect, "the frozen consumer's %s, and takes effect", z)
 			return
-		case errors.Is(z.outcome.Err, broker.ErrConflict): // reports an earlier settle, not a success
+		case errors.Is(z.outcome.Err, broker.ErrConflict): // the state is that of an earlier settle, not of this one
 		case z.outcome.State == broker.Confirmed || z.outcome.State == broker.Pending:
 			done = z.String()
 		case z.outcome.State == broker.Unknown:

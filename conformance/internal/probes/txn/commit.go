@@ -15,9 +15,9 @@ import (
 	"github.com/onceline/onceline/internal/sleep"
 )
 
-// injectCommit injects a fault into one transactor's commit. If the broker's commit
-// request names nothing to match, the fault matches every commit, so the caller must hold
-// b.Commits.
+// injectCommit injects a fault into the commit of the transactor with the given ID. If the
+// broker's commit request doesn't identify its transactor, the fault matches every commit. The
+// caller must therefore hold the write lock of b.Commits.
 func injectCommit(b *bench.Bench, kind target.FaultKind, id, topic string, cut bool) (target.Injection, error) {
 	f := target.Fault{Op: target.OnCommit, Kind: kind, Match: id, Topic: topic, Cut: cut}
 	i, err := b.Instance.Inject(f)
@@ -38,8 +38,9 @@ var txnCommitProbe = bench.Probe{
 	}},
 }
 
-// probeTxnCommit looks for a commit that is reported as aborted after a lost response,
-// and so is repeated, or as committed after a lost request.
+// probeTxnCommit looks for a commit whose outcome is misreported. After a lost response, it
+// might be reported as aborted, and so be repeated. After a lost request, it might be reported
+// as committed.
 //
 // It drops the response to one commit once the broker has applied it, and the request of
 // another. It cancels both calls, resolves their outcomes, and counts the outputs.
@@ -190,9 +191,9 @@ var txnTimeoutProbe = bench.Probe{
 // probeTxnTimeout looks for a commit that reports success after the broker has aborted
 // the transaction for its timeout. It also detects a transaction that is never aborted.
 //
-// It publishes in a transaction with a short timeout. It then publishes a message outside
-// the transaction, which readers of committed messages may have to wait for. Once that
-// has arrived and the timeout has passed, it commits and counts the output.
+// It publishes in a transaction with a short timeout. It then publishes a second message outside
+// the transaction. A broker may hold that message back until the transaction has ended. Once it
+// has arrived and the timeout has passed, the probe commits and counts the output.
 func probeTxnTimeout(ctx context.Context, b *bench.Bench) error {
 	id := boundary.TxnTimeout
 	c, _, ok, err := txnConn(ctx, b, "look", id)

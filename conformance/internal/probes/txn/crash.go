@@ -15,7 +15,7 @@ import (
 	"github.com/onceline/onceline/conformance/target"
 )
 
-// txnCase is one transaction whose holder is killed at a step.
+// txnCase is one transaction of probeTxnCrash, whose process is killed at a given step.
 type txnCase struct {
 	worker.TxnOrder
 	what   string // describes the case for the report
@@ -49,8 +49,9 @@ var txnCrashProbe = bench.Probe{
 //   - one has sent a commit that never arrived;
 //   - one was committed, but the response was lost.
 //
-// A successor commits the prepared one by its token, and opens all the IDs. The probe
-// then counts the outputs and the redelivered inputs.
+// A successor commits the prepared transaction by its token, and opens a transactor for each ID,
+// which aborts the open transactions. The probe then counts the outputs and the redelivered
+// inputs.
 func probeTxnCrash(ctx context.Context, b *bench.Bench) error {
 	c, s, scope, err := txnVictim(ctx, b, boundary.TxnAtomic)
 	if c == nil {
@@ -95,11 +96,11 @@ var txnZombieProbe = bench.Probe{
 	}},
 }
 
-// probeTxnZombie looks for a process that was presumed dead and commits in addition to
-// its successor.
+// probeTxnZombie looks for a process that can still commit after it was presumed dead and
+// replaced.
 //
-// It freezes a process during a transaction. A successor opens the same ID and commits
-// its own transaction. The first process is then thawed and commits.
+// It freezes a process during a transaction. A successor opens a transactor with the same ID and
+// commits its own transaction. The first process is then thawed and tries to commit.
 func probeTxnZombie(ctx context.Context, b *bench.Bench) error {
 	c, s, _, err := txnVictim(ctx, b, boundary.TxnZombie)
 	if c == nil {
@@ -127,8 +128,9 @@ func probeTxnZombie(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// txnVictim prepares a probe that kills or freezes a transaction's holder. It returns a
-// nil connection if it has already concluded the claim, or on error.
+// txnVictim sets up a probe that kills or freezes a process during a transaction. It returns a
+// connection, the output entity and the scope of the broker's transactions. The connection is
+// nil on error, or if the claim can't be tested and its finding is already recorded.
 func txnVictim(ctx context.Context, b *bench.Bench, id boundary.Claim) (broker.Conn, txnStage, broker.Scope, error) {
 	c, x, ok, err := txnConn(ctx, b, "look", id)
 	if !ok {
@@ -161,8 +163,8 @@ func takesTransactions(ctx context.Context, b *bench.Bench, x broker.Transactor,
 	return errors.Join(publishIn(ctx, b, tx, s.out.Topic, b.Message()), tx.Abort(ctx))
 }
 
-// txnCases returns a case for each step that the broker's transactions have. The cases
-// have inputs if a transaction can include acks.
+// txnCases returns a case for each step at which this broker's transactions can be interrupted.
+// The cases have input messages if a transaction can include acks.
 func txnCases(ctx context.Context, b *bench.Bench, c broker.Conn, scope broker.Scope, s txnStage) ([]*txnCase, error) {
 	all := []*txnCase{
 		{what: "killed after publishing its outputs", TxnOrder: worker.TxnOrder{Step: worker.TxnPublished}},
@@ -280,7 +282,8 @@ func answerTxnZombie(b *bench.Bench, o broker.Outcome, n, next int) {
 	b.Answer(boundary.TxnZombie, answer, "%s", said)
 }
 
-// killAtSteps starts the commits that must be in flight, and kills the holder.
+// killAtSteps starts the commits of the cases that lose a request or a response. Once their
+// faults have matched, it kills the holder.
 func killAtSteps(ctx context.Context, b *bench.Bench, h holder, cases []*txnCase) error {
 	b.Commits.Lock()
 	defer b.Commits.Unlock()
@@ -311,8 +314,9 @@ func killAtSteps(ctx context.Context, b *bench.Bench, h holder, cases []*txnCase
 	return nil
 }
 
-// succeed acts as the killed holder's successor. It commits the prepared transactions and
-// opens all IDs, which aborts the open ones.
+// succeed does what the replacement of the killed process would do. It commits the prepared
+// transactions by their tokens. It then opens a transactor for each ID, which aborts the
+// transactions that are still open.
 func succeed(ctx context.Context, b *bench.Bench, c broker.Conn, cases []*txnCase) error {
 	for _, k := range cases {
 		if k.token != nil {

@@ -12,7 +12,8 @@ import (
 	"github.com/onceline/onceline/conformance/report"
 )
 
-// holder is a program instance that holds transactions, and can be killed or frozen.
+// holder is a process, real or simulated, that keeps transactions open and can be killed or
+// frozen.
 type holder interface {
 	bring(ctx context.Context, orders []worker.TxnOrder) ([]worker.TxnHeld, error)
 	commit(ctx context.Context, id string) (broker.Outcome, error)
@@ -20,7 +21,7 @@ type holder interface {
 	Kill()
 	Freeze()
 	Thaw()
-	End() // ends it in any state; idempotent
+	End() // stops the holder in any state; may be called repeatedly
 }
 
 // newHolder starts a holder. It is a child process if one can reach the target, and runs
@@ -65,7 +66,7 @@ func (p processHolder) beginCommit(ctx context.Context, id string) error {
 	return err
 }
 
-// modelledHolder is a holder in this process. Killing or freezing it only means that the
+// modelledHolder simulates a holder in this process. Killing or freezing it only means that the
 // probe stops using it.
 type modelledHolder struct {
 	bench  *bench.Bench

@@ -16,8 +16,9 @@ import (
 	"github.com/onceline/onceline/conformance/target"
 )
 
-// glimpse is how long to watch a reader that should receive nothing. It can be short,
-// because uncommitted messages would arrive at once, and a later check catches them too.
+// glimpse is how long to wait for output from an open transaction, which should not arrive. It
+// can be short, because a broker that delivers uncommitted messages does so at once, and a later
+// check catches them too.
 const glimpse = 300 * time.Millisecond
 
 // txnPlay holds the state and the observations of probeTxn.
@@ -25,9 +26,9 @@ type txnPlay struct {
 	txnStage
 	in       broker.Entity
 	inputs   broker.Receiver
-	ms       []broker.Message // the first two are in the transaction, the last one follows
-	o1, o2   broker.Message   // outputs to the output topic and to the input topic
-	two      bool             // one transaction can publish to both
+	ms       []broker.Message // the inputs; the first attempt handles two, and the third follows them
+	o1, o2   broker.Message   // o1 is published to the output topic, and o2 to the input topic
+	two      bool             // one transaction can publish to both topics
 	settles  bool             // a transaction can include acks
 	seen     []string         // uncommitted outputs that were delivered
 	again    []string         // the inputs delivered after the abort, in order
@@ -36,7 +37,7 @@ type txnPlay struct {
 	o1Copies int
 	o2Copies int
 	undone   bool     // an input was redelivered although its ack was committed
-	rows     []string // the ID of the row that each attempt wrote for the first input
+	rows     []string // the IDs of the database rows that the attempts wrote for the first input
 }
 
 var txnProbe = bench.Probe{
@@ -70,10 +71,10 @@ var txnProbe = bench.Probe{
 //   - The receiver skips the inputs of an aborted transaction.
 //   - A row that the handler writes to a database is written twice.
 //
-// It receives two of three inputs. In a transaction it writes a row for each, publishes
-// to two topics and acks the inputs. It watches the reader, aborts, and records the
-// redeliveries. It then repeats the work, commits, and counts the results. If a
-// transaction can't include acks, it nacks the inputs after the abort.
+// It receives two of three inputs. In a transaction it writes a database row for each, publishes
+// to two topics and acks the inputs. It checks that no output is visible, aborts, and records
+// the redeliveries. It then repeats the work, commits, and counts the results. If a transaction
+// can't include acks, it nacks the inputs after the abort.
 func probeTxn(ctx context.Context, b *bench.Bench) error {
 	ids := []boundary.Claim{boundary.TxnScope, boundary.TxnReadUncommitted, boundary.TxnExternalEffect, boundary.TxnRewind}
 	c, x, ok, err := txnConn(ctx, b, "x", ids...)
@@ -144,8 +145,8 @@ func newPlay(ctx context.Context, b *bench.Bench, c broker.Conn) (*txnPlay, erro
 	return p, nil
 }
 
-// work is the handler. Within tx it writes a database row for each input, publishes to
-// two topics if the transaction allows that, and acks the inputs.
+// work does what a handler would do during the transaction tx. It writes a database row for each
+// input, publishes to two topics if the transaction allows that, and acks the inputs.
 func work(ctx context.Context, b *bench.Bench, tx broker.Transaction, p *txnPlay, who string) error {
 	for i := range p.held {
 		if err := b.ApplyEffect(ctx, &p.held[i], who); err != nil {
@@ -178,8 +179,8 @@ func work(ctx context.Context, b *bench.Bench, tx broker.Transaction, p *txnPlay
 	return nil
 }
 
-// writeRow writes a row for the input, if a database is available. It gives each attempt
-// its own ID, so the store behaves like a handler without deduplication.
+// writeRow writes a database row for input d, if a database is available. It uses a different
+// message ID for each attempt, so that the inbox doesn't deduplicate the write.
 func writeRow(ctx context.Context, b *bench.Bench, p *txnPlay, d broker.Delivery, who string) error {
 	if len(b.Stores) == 0 {
 		return nil
@@ -228,7 +229,7 @@ func playAborted(ctx context.Context, b *bench.Bench, x broker.Transactor, p *tx
 			}
 		}
 	}
-	// A later message shows that none of the aborted output is still to come.
+	// Publish a sentinel message. Once it arrives, no aborted output can still follow.
 	last := b.Message()
 	last.Key = "k"
 	if _, err := b.MustPublish(ctx, p.pub, last); err != nil {
@@ -349,7 +350,8 @@ func playCommitted(ctx context.Context, b *bench.Bench, x broker.Transactor, p *
 	return errors.Join(errOut, errIn)
 }
 
-// answerScope answers txn.scope from what the abort undid and the commit applied.
+// answerScope answers txn.scope. An operation counts as part of the transaction if the abort
+// undid it and the commit applied it.
 func answerScope(b *bench.Bench, p *txnPlay, s broker.Scope) {
 	came := slices.Contains(p.again, p.ms[0].ID) && slices.Contains(p.again, p.ms[1].ID)
 	acks := p.settles && came && !p.undone

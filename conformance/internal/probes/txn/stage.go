@@ -14,7 +14,8 @@ import (
 	"github.com/onceline/onceline/internal/sleep"
 )
 
-// txnStage is the output entity of a transaction probe, with its connection and a reader.
+// txnStage is the output of a transaction probe: an entity, with a connection, a publisher and a
+// receiver for it.
 type txnStage struct {
 	conn broker.Conn
 	out  broker.Entity
@@ -22,8 +23,9 @@ type txnStage struct {
 	rcv  broker.Receiver
 }
 
-// txnConn opens a connection and a transactor. If the target has no transactions, it
-// concludes the claims, and ok is false.
+// txnConn opens a connection and a transactor. If the target has no transactions, ok is false.
+// It then records the claims ids as not applicable, except txn.scope, whose answer is
+// Unsupported.
 func txnConn(ctx context.Context, b *bench.Bench, name string, ids ...boundary.Claim) (c broker.Conn, x broker.Transactor, ok bool, err error) {
 	if c, err = b.Conn(ctx); err != nil {
 		return nil, nil, false, err
@@ -53,7 +55,7 @@ func transactor(ctx context.Context, b *bench.Bench, c broker.Conn, name string,
 
 func txnID(b *bench.Bench, name string) string { return b.Name + "-" + name }
 
-// ensureOn creates one more entity of the probe, over c.
+// ensureOn creates an additional entity for the probe, using the connection c.
 func ensureOn(ctx context.Context, b *bench.Bench, c broker.Conn, name string) (broker.Entity, error) {
 	e := bench.EntityOf(b.Instance, b.Name+name)
 	if b.Target.WishLease {
@@ -98,14 +100,16 @@ func publishIn(ctx context.Context, b *bench.Bench, tx broker.Transaction, topic
 	return nil
 }
 
-// commit commits while no other probe's fault can match the request. It retries if the
-// broker was unavailable or busy and nothing was done.
+// commit commits tx. It holds the read lock of b.Commits, so that another probe's fault can't
+// match the request. It retries if the broker was unavailable or busy and didn't apply the
+// commit.
 func commit(ctx context.Context, b *bench.Bench, tx broker.Transaction) broker.Outcome {
 	b.Commits.RLock()
 	defer b.Commits.RUnlock()
 	return commitNow(ctx, b, tx)
 }
 
+// commitNow is like commit, but the caller must hold b.Commits.
 func commitNow(ctx context.Context, b *bench.Bench, tx broker.Transaction) broker.Outcome {
 	for {
 		b.History.Add(report.Producer, "commit", "", "asked for")
@@ -126,7 +130,7 @@ func saidOf(o broker.Outcome, err error) string {
 	return fmt.Sprintf("%s (%v)", o.State, err)
 }
 
-// mustCommit is commit, and returns an error unless the outcome is Confirmed.
+// mustCommit is like commit, but returns an error unless the outcome is Confirmed.
 func mustCommit(ctx context.Context, b *bench.Bench, tx broker.Transaction) error {
 	if o := commit(ctx, b, tx); o.State != broker.Confirmed || o.Err != nil {
 		return fmt.Errorf("commit: %s", saidOf(o, o.Err))
@@ -134,7 +138,8 @@ func mustCommit(ctx context.Context, b *bench.Bench, tx broker.Transaction) erro
 	return nil
 }
 
-// copiesOf drains the stage's reader, and returns how often each ID was delivered.
+// copiesOf drains the receiver of s, and returns how often each ID was delivered. It waits
+// longer while one of the IDs in expected is missing.
 func copiesOf(ctx context.Context, b *bench.Bench, s txnStage, expected ...string) (map[string]int, error) {
 	copies := map[string]int{}
 	err := b.Drain(ctx, s.pub, s.rcv, func(d *broker.Delivery) { copies[d.ID]++ }, func() bool {
