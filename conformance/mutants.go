@@ -106,11 +106,11 @@ func runTrial(ctx context.Context, m Mutant, t Target, itself *report.Target, o 
 	f, err := findingFor(itself, m)
 	switch {
 	case err != nil:
-		trial.Err = fmt.Errorf("the adapter itself: %w", err)
+		trial.Err = fmt.Errorf("test the unmodified adapter: %w", err)
 	case f.Verdict.Class() == report.Differs:
-		trial.Err = fmt.Errorf("the adapter itself answers %s but declares %s: %s", f.Observed, f.Declared, f.Reason)
+		trial.Err = fmt.Errorf("the unmodified adapter answers %s but declares %s: %s", f.Observed, f.Declared, f.Reason)
 	case f.Observed == string(m.Answer):
-		trial.Err = fmt.Errorf("the adapter itself already answers %s, so the mutant cannot be detected", f.Observed)
+		trial.Err = fmt.Errorf("the unmodified adapter already answers %s, so the mutant cannot be detected", f.Observed)
 	default:
 		trial.Declared = f.Observed
 		o.Claims, o.mutant = []string{string(m.Claim)}, &m

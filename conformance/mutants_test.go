@@ -55,7 +55,7 @@ func TestAMutantOfWhatFailsItselfIsUndecided(t *testing.T) {
 			t.Fatalf("%s: %d trials, %d told, %v", target.Name, len(trials), told, err)
 		}
 		for _, x := range trials {
-			if x.Err == nil || x.Killed || !strings.Contains(x.Err.Error(), "the adapter itself") {
+			if x.Err == nil || x.Killed || !strings.Contains(x.Err.Error(), "the unmodified adapter") {
 				t.Errorf("%s: %+v", target.Name, x)
 			}
 		}

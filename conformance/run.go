@@ -267,7 +267,7 @@ func judge(t *Target, f *report.Finding, c Claim, found map[boundary.Claim]bench
 	a, ok := found[c.ID]
 	f.Observed, f.Reason = string(a.Observed), a.Reason
 	if ok && err != nil {
-		f.Evidence.Notes = append(slices.Clone(f.Evidence.Notes), "after the answer: "+err.Error())
+		f.Evidence.Notes = append(slices.Clone(f.Evidence.Notes), "the probe failed after it had answered: "+err.Error())
 	}
 	switch {
 	case !ok && err != nil, ok && err != nil && a.Verdict != "":
@@ -279,7 +279,7 @@ func judge(t *Target, f *report.Finding, c Claim, found map[boundary.Claim]bench
 	case c.rank(a.Observed) < 0:
 		f.Verdict, f.Reason = report.Failed, fmt.Sprintf("the probe answered %q, which is none of %q", a.Observed, c.Answers)
 	case f.Declared == string(boundary.NotApplicable):
-		f.Verdict, f.Reason = report.Failed, "the adapter declares that the claim is not applicable, and yet there is an answer: "+a.Reason
+		f.Verdict, f.Reason = report.Failed, "the adapter declares the claim as not applicable, but the probe observed an answer: "+a.Reason
 	case f.Declared == "":
 		f.Verdict, f.Reason = report.Failed, undeclared+a.Reason
 	case c.rank(boundary.Answer(f.Declared)) < 0:

@@ -188,7 +188,7 @@ func TestRead(t *testing.T) {
 		{`{"schema":1,"targets":[]}`, "--finding TARGET/CLAIM"},
 		{`{"schema":2,"events":[` + good + `]}`, "schema 2"},
 		{`{"schema":1,"events":[{"at":1,"kind":"publish","id":"a","colour":"red"}]}`, "colour"},
-		{good + "\n" + `{"at":0.5,"kind":"publish","id":"b"}`, "after one at 1 s"},
+		{good + "\n" + `{"at":0.5,"kind":"publish","id":"b"}`, "the previous event's is 1 s"},
 		{`{"at":1,"kind":"publish","id":""}`, "no ID"},
 		{`{"at":1,"kind":"","id":"a"}`, "no kind"},
 		{`{"at":1,"kind":"receipt","id":"a","verdict":"stored"}`, `"stored"`},

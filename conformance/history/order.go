@@ -76,10 +76,10 @@ func (c *checker) checkOrderBy(ms []*keyed, end func(*keyed) int) {
 			continue
 		case m.delivered < 0 && c.drained:
 			a.Kind, a.Events = Gap, []int{m.published, later.delivered}
-			a.Text = fmt.Sprintf("never delivered; %q of the same key, which follows it, was at %.3f s", later.id, later.deliveredAt)
+			a.Text = fmt.Sprintf("never delivered; %q, a later message with the same key, was delivered at %.3f s", later.id, later.deliveredAt)
 		case later.delivered < m.delivered:
 			a.Kind, a.Events = OutOfOrder, []int{later.delivered, m.delivered}
-			a.Text = fmt.Sprintf("first delivered at %.3f s; %q of the same key, which follows it, at %.3f s", m.deliveredAt, later.id, later.deliveredAt)
+			a.Text = fmt.Sprintf("first delivered at %.3f s; %q, a later message with the same key, was delivered at %.3f s", m.deliveredAt, later.id, later.deliveredAt)
 		default:
 			continue
 		}

@@ -315,7 +315,7 @@ func (e *Event) valid(i int, last float64) error {
 	}
 	switch {
 	case e.At < last:
-		return bad("it is at %g s, after one at %g s; sort the events by time", e.At, last)
+		return bad("its time is %g s, but the previous event's is %g s; sort the events by time", e.At, last)
 	case e.Kind == "":
 		return fmt.Errorf("event %d has no kind", i+1)
 	case e.Kind == Receipt && !slices.Contains(verdicts, e.Verdict):

@@ -101,7 +101,7 @@ func (c *checker) checkStaleAck(t *track) {
 		for _, d := range t.deliveries {
 			e := &c.events[d]
 			if d > own && d < begun && e.Holder != out.Holder && e.Holder != "" && e.Attempt != 1 && sameCopy(out, e) && !c.settledBefore(t, e, d, begun) {
-				c.addAnomaly(StaleTook, t, []int{own, d, i}, "%s has it since %s; the ack of %s is confirmed at %s", holderName(e.Holder), c.at(d), holderName(out.Holder), c.at(i))
+				c.addAnomaly(StaleTook, t, []int{own, d, i}, "redelivered to %s at %s, but the ack of %s was confirmed at %s", holderName(e.Holder), c.at(d), holderName(out.Holder), c.at(i))
 				return
 			}
 		}

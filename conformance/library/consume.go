@@ -42,7 +42,7 @@ func consuming(scenario func(context.Context, *consumer) (finding, error)) func(
 		defer c.close(ctx)
 		c.start(ctx)
 		if err := c.drain(ctx); err != nil {
-			return finding{}, fmt.Errorf("without any fault: %w", err)
+			return finding{}, fmt.Errorf("the consumer doesn't work even without a fault: %w", err)
 		}
 		return scenario(ctx, c)
 	}

@@ -308,7 +308,7 @@ func TestCutThatCutsNothing(t *testing.T) {
 		{boundary.SettleAfterReconnect, says(2), report.Stronger, "the message was not redelivered"},
 		{boundary.SettleAfterReconnect, says(0), report.Failed, "no connection was open"},
 		{boundary.PublishDedupLostRequest, says(2), report.Weaker, "stored twice"},
-		{boundary.PublishDedupLostRequest, carries, report.Failed, "silent network dropped has the receipt"},
+		{boundary.PublishDedupLostRequest, carries, report.Failed, "although the network held its request"},
 	} {
 		target.Start = func(ctx context.Context) (*conformance.Instance, error) {
 			i, err := start(ctx)

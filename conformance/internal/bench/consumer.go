@@ -87,7 +87,7 @@ type Process struct {
 func (w *Process) read(line []byte) {
 	var e worker.Event
 	if err := json.Unmarshal(line, &e); err != nil {
-		e = worker.Event{Event: "error", Note: "garbled line: " + string(line)}
+		e = worker.Event{Event: "error", Note: "the worker printed a line that is not JSON: " + string(line)}
 	}
 	select {
 	case w.events <- e:
@@ -104,11 +104,11 @@ func (w *Process) Next(ctx context.Context, want string) (worker.Event, error) {
 	select {
 	case e := <-w.events:
 		if e.Event != want {
-			return e, fmt.Errorf("%s: %s instead of %s: %s", w.name, e.Event, want, e.Note)
+			return e, fmt.Errorf("%s: the worker sent the event %s instead of %s: %s", w.name, e.Event, want, e.Note)
 		}
 		return e, nil
 	case <-w.child.Done():
-		return worker.Event{}, fmt.Errorf("%s: ended: %v", w.name, w.child.Err())
+		return worker.Event{}, fmt.Errorf("%s: the worker process exited: %v", w.name, w.child.Err())
 	case <-ctx.Done():
 		return worker.Event{}, fmt.Errorf("%s: waiting for %s: %w", w.name, want, context.Cause(ctx))
 	}

@@ -78,7 +78,7 @@ func (b *Bench) Drain(ctx context.Context, p broker.Publisher, r broker.Receiver
 		}
 	}
 	if !came {
-		return fmt.Errorf("the marker message %q never arrived; other deliveries: %d", last.ID, others)
+		return fmt.Errorf("the sentinel message %q, which marks the end of the queue, never arrived; other deliveries: %d", last.ID, others)
 	}
 	return nil
 }

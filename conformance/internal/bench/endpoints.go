@@ -104,7 +104,7 @@ func (b *Bench) Reopen(ctx context.Context, old Endpoints) (Endpoints, error) {
 		case gone.IsZero():
 			gone = time.Now()
 		case time.Since(gone) > lostFor:
-			return Endpoints{}, fmt.Errorf("reopen: still missing after %s: %w", lostFor, err)
+			return Endpoints{}, fmt.Errorf("reopen: the topic or subscription is still missing after %s: %w", lostFor, err)
 		}
 		if !sleep.For(ctx, 50*time.Millisecond) {
 			return Endpoints{}, fmt.Errorf("reopen: %w", err)
@@ -141,12 +141,12 @@ func (b *Bench) SetupPublisher(ctx context.Context, change func(*broker.Entity))
 func (b *Bench) CheckAlive(ctx context.Context, p broker.Publisher, r broker.Receiver) error {
 	m := b.Message()
 	if _, err := b.MustPublish(ctx, p, m); err != nil {
-		return fmt.Errorf("no message arrived, and a marker message can't be published: %w", err)
+		return fmt.Errorf("no message arrived, and a sentinel message can't be published: %w", err)
 	}
 	for {
 		d, err := b.MustReceive(ctx, r)
 		if err != nil {
-			return fmt.Errorf("no message arrived, not even a later marker message: %w", err)
+			return fmt.Errorf("no message arrived, not even a later sentinel message: %w", err)
 		}
 		if err := b.MustAck(ctx, r, &d); err != nil || d.ID == m.ID {
 			return err
@@ -171,12 +171,12 @@ func (b *Bench) Redelivered(ctx context.Context, p broker.Publisher, r broker.Re
 	}
 	last := b.Message()
 	if _, err := b.MustPublish(ctx, p, last); err != nil {
-		return false, fmt.Errorf("no message arrived, and a marker message can't be published: %w", err)
+		return false, fmt.Errorf("no message arrived, and a sentinel message can't be published: %w", err)
 	}
 	for got != last.ID {
 		d, err := b.MustReceive(ctx, r)
 		if err != nil {
-			return false, fmt.Errorf("no message arrived, not even a later marker message: %w", err)
+			return false, fmt.Errorf("no message arrived, not even a later sentinel message: %w", err)
 		}
 		if err := b.MustAck(ctx, r, &d); err != nil {
 			return false, err
@@ -222,7 +222,7 @@ func (b *Bench) Overtake(ctx context.Context, next broker.Receiver, lease time.D
 
 // ErrNotOvertaken means that the message held by a frozen consumer was not redelivered to
 // another consumer.
-var ErrNotOvertaken = errors.New("the next consumer never got the message")
+var ErrNotOvertaken = errors.New("the frozen consumer's message was never redelivered to another consumer")
 
 // waitable is the longest lease that Redeliveries waits for in real time. With longer
 // leases it only reconnects, which is enough on a broker that releases a closed

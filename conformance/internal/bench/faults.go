@@ -58,7 +58,7 @@ func (b *Bench) LostInSilence(ctx context.Context, p broker.Publisher, m broker.
 	try, cancel := context.WithTimeout(ctx, SilenceTimeout)
 	defer cancel()
 	if r = b.Publish(try, p, m)[0]; r.Verdict.OK() {
-		return r, fmt.Errorf("a request that the silent network dropped has the receipt %s", r.Verdict)
+		return r, fmt.Errorf("the publish has the receipt %s, although the network held its request", r.Verdict)
 	}
 	_, err = b.Cut(target.OnPublish)
 	return r, err
@@ -92,7 +92,7 @@ func (b *Bench) Applied(ctx context.Context, i target.Injection) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	if err := i.WaitApplied(ctx); err != nil {
-		return fmt.Errorf("the broker was not seen to apply the request: %w", err)
+		return fmt.Errorf("wait for the broker to apply the request whose response is dropped: %w", err)
 	}
 	b.History.Add(report.Fault, "fault", "", "the broker applied the request, and its response was dropped")
 	return nil

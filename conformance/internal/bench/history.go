@@ -54,7 +54,7 @@ func (h *History) Events() []report.Event {
 	events := append([]report.Event{}, h.events...)
 	if h.lost > 0 {
 		events = append(events, report.Event{At: time.Since(h.start).Seconds(), Actor: report.Clock,
-			Kind: "cut", Note: fmt.Sprintf("%d more events are not kept", h.lost)})
+			Kind: "cut", Note: fmt.Sprintf("%d later events were dropped, because the history is full", h.lost)})
 	}
 	return events
 }

@@ -131,7 +131,7 @@ func (b *Bench) RunProbe(ctx context.Context, needs Need, claims []boundary.Clai
 	// If the timeout is shorter than four leases or sessions, which a probe may have to wait
 	// for, suggest a longer one.
 	if held := max(b.Target.Lease, b.Target.Session); errors.Is(err, overdue) && b.Instance.Advance == nil && timeout < 4*held {
-		return fmt.Errorf("%w; this broker waits %s for a consumer, which may need a timeout of %s", err, held, 10*held)
+		return fmt.Errorf("%w; this broker's lease or session lasts %s, so the probe may need a timeout of %s", err, held, 10*held)
 	}
 	return err
 }

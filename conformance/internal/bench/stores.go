@@ -45,7 +45,7 @@ func (b *Bench) OpenStores(ctx context.Context, kind string, own bool) (why stri
 			continue // another store of this kind may be available
 		}
 		if err != nil {
-			return "", fmt.Errorf("make the store %s: %w", made.Label(), err)
+			return "", fmt.Errorf("create the store %s: %w", made.Label(), err)
 		}
 		made.Guard, err = s.Open(ctx, made.Address)
 		b.AddStore(made)
@@ -103,7 +103,7 @@ func (s Store) Apply(ctx context.Context, d *broker.Delivery, enough func() bool
 		case !errors.Is(err, target.ErrAgain), enough != nil && enough():
 			return err
 		case late && errors.Is(err, context.DeadlineExceeded):
-			return fmt.Errorf("the store was too slow for %s: %v", worker.RetryFor, err)
+			return fmt.Errorf("the store still timed out after %s of retries: %v", worker.RetryFor, err)
 		case late, !sleep.For(ctx, 20*time.Millisecond):
 			return err
 		}

@@ -199,7 +199,7 @@ func unknownInstead(said broker.State) func(context.Context, *mutantTransaction)
 		case said == broker.Confirmed:
 			o = broker.Outcome{State: said}
 		default:
-			o = broker.Outcome{State: said, Err: broker.Errorf(broker.ErrAborted, nil, "commit: no answer")}
+			o = broker.Outcome{State: said, Err: broker.Errorf(broker.ErrAborted, nil, "commit: no response")}
 		}
 		return o
 	}

@@ -38,7 +38,7 @@ func soakCluster(ctx context.Context, c *target.Cluster, o target.SoakOptions) [
 	running, err := c.Start(start)
 	cancel()
 	if err == nil && len(running.Instances) != len(c.Targets) {
-		err = errors.Join(fmt.Errorf("%d instances for %d targets", len(running.Instances), len(c.Targets)), closeCluster(ctx, running))
+		err = errors.Join(fmt.Errorf("Cluster.Start returned %d instances for %d targets", len(running.Instances), len(c.Targets)), closeCluster(ctx, running))
 	}
 	if err != nil {
 		v := report.Failed

@@ -54,7 +54,7 @@ func (s *soak) send(ctx context.Context, h *soakHandle[broker.Publisher], q *soa
 			}
 		})
 		if len(rs) != len(ms) {
-			s.log.trouble(fmt.Sprintf("a publisher gave %d receipts for %d messages", len(rs), len(ms)))
+			s.log.trouble(fmt.Sprintf("a publisher returned %d receipts for %d messages", len(rs), len(ms)))
 			return
 		}
 		if err != nil {

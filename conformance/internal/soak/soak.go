@@ -165,7 +165,7 @@ func (s *soak) run(ctx context.Context, d target.Disturbance) {
 		select {
 		case <-pace.begun:
 		case <-ctx.Done():
-			s.log.trouble("the disturbance did not begin: the first messages did not get through")
+			s.log.trouble("the disturbance did not begin: the soak ended before the first quarter of the messages was sent")
 			return
 		}
 		before := s.queue.accepted()
@@ -225,7 +225,7 @@ func (s *soak) last(ctx context.Context) bool {
 	pace.open()
 	s.publish(ctx, "the last publisher", witness, pace)
 	if witness.accepted() == 0 {
-		s.log.trouble("the last message did not get through")
+		s.log.trouble("the sentinel message, which marks the end of the queue, could not be published")
 		return false
 	}
 	drained := false
@@ -242,7 +242,7 @@ func (s *soak) last(ctx context.Context) bool {
 			sleep.For(ctx, rest+time.Second)
 		}
 	case <-ctx.Done():
-		s.log.trouble("the last message never arrived")
+		s.log.trouble("the sentinel message, which marks the end of the queue, never arrived")
 	}
 	cancel()
 	receiving.Wait()

@@ -109,9 +109,9 @@ func (g *guards) reach(ctx context.Context, d *broker.Delivery, at target.Step) 
 		select {
 		case <-arrived:
 		case err := <-ended:
-			return fmt.Errorf("%s on %s: ended before it was %s: %w", g.specs[i].Kind, g.specs[i].Name, at, orEnded(err))
+			return fmt.Errorf("%s on %s: Apply returned before it reached the step %q: %w", g.specs[i].Kind, g.specs[i].Name, at, orEnded(err))
 		case <-time.After(20 * time.Second):
-			return fmt.Errorf("%s on %s: never %s", g.specs[i].Kind, g.specs[i].Name, at)
+			return fmt.Errorf("%s on %s: Apply did not reach the step %q within 20 s", g.specs[i].Kind, g.specs[i].Name, at)
 		}
 	}
 	return nil

@@ -133,7 +133,7 @@ func (h *TxnHolder) Commit(ctx context.Context, id string) (broker.Outcome, erro
 	tx := h.Open[id]
 	h.mu.Unlock()
 	if tx == nil {
-		return broker.Outcome{}, fmt.Errorf("no transaction of %s is held", id)
+		return broker.Outcome{}, fmt.Errorf("the worker has no open transaction with the ID %s", id)
 	}
 	o, err := tx.Commit(ctx)
 	o.Err = err

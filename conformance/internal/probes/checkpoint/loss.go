@@ -110,13 +110,13 @@ func probeTimeoutLoss(ctx context.Context, b *bench.Bench) (err error) {
 	}
 	found, again := p.multiplicity()
 	if found != boundary.Once {
-		return fmt.Errorf("%s; a run that regenerates lost output: %s", why, again)
+		return fmt.Errorf("%s; after a rerun to regenerate the lost output: %s", why, again)
 	}
 	if checked != "" {
 		b.Answer(boundary.CheckpointTimeoutLoss, boundary.LostUnforeseen, "%s; and %s", why, checked)
 		return nil
 	}
-	b.Answer(boundary.CheckpointTimeoutLoss, boundary.LostAndTold, "%s; a run that regenerates lost output: %s. A pipeline that allows a downtime of %s is refused at startup", why, again, lossTooLong)
+	b.Answer(boundary.CheckpointTimeoutLoss, boundary.LostAndTold, "%s; after a rerun to regenerate the lost output: %s. A pipeline that allows a downtime of %s is refused at startup", why, again, lossTooLong)
 	return nil
 }
 

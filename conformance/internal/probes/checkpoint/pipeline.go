@@ -64,7 +64,7 @@ func pipe(ctx context.Context, b *bench.Bench, crossing bool, claims ...boundary
 	made := bench.Store{Store: p.store}
 	var err error
 	if made.Address, made.Remove, err = p.store.Make(ctx); err != nil {
-		return nil, fmt.Errorf("make the store %s on %s: %w", p.store.Kind, p.store.Name, err)
+		return nil, fmt.Errorf("create the store %s on %s: %w", p.store.Kind, p.store.Name, err)
 	}
 	b.AddStore(made)
 	written := bench.EntityOf(b.Instance, b.Name+"o")
@@ -249,7 +249,7 @@ func (p *piped) unsupported(refused error, ids ...boundary.Claim) {
 }
 
 // errCut is the error with which simulateKillAt fails a step.
-var errCut = errors.New("cut off by the probe")
+var errCut = errors.New("the probe stopped the pipeline to simulate a kill")
 
 // cutAt is the substitute for killAt if a child process can't reach the broker. It runs the
 // pipeline in this process. At the step, it cancels the pipeline's context and fails the step,

@@ -18,7 +18,7 @@ var attemptProbe = bench.Probe{
 		ID: boundary.DeliverAttempt, Hop: 2,
 		Question: "How reliable is a delivery's attempt number?",
 		Answers:  bench.Answers(boundary.None, boundary.Wrong, boundary.PerReceiver, boundary.Approximate, boundary.Exact),
-		Meaning:  "Dead-lettering after n attempts depends on what is counted.",
+		Meaning:  "If the count is wrong, a failing message is dead-lettered too early or never.",
 	}},
 }
 
@@ -118,7 +118,7 @@ func probeRedelivered(ctx context.Context, b *bench.Bench) error {
 	if d, err = b.MustReceive(ctx, e.Rcv); err != nil {
 		return err
 	}
-	f.again("given back", &d)
+	f.again("nacked", &d)
 	if err := b.MustAck(ctx, e.Rcv, &d); err != nil {
 		return err
 	}

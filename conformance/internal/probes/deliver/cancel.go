@@ -49,7 +49,7 @@ func probeCancel(ctx context.Context, b *bench.Bench) error {
 	// A Receive on an empty subscription must end with its context.
 	start := time.Now()
 	if ds, err := b.Receive(ctx, e.Rcv, 1, 50*time.Millisecond); err != nil || len(ds) > 0 || time.Since(start) > bench.AnswerWithin {
-		return fmt.Errorf("a Receive of 50 ms from an empty subscription took %s and returned %d deliveries, %v", time.Since(start), len(ds), err)
+		return fmt.Errorf("a Receive of 50 ms from an empty subscription took %s and returned %d deliveries; error: %v", time.Since(start), len(ds), err)
 	}
 	const short = 1500 * time.Millisecond
 	within := short
@@ -93,7 +93,7 @@ func probeCancel(ctx context.Context, b *bench.Bench) error {
 		b.Answer(boundary.DeliverCancel, boundary.Stranded, "a message took %s to reach another Receive", worst.Round(time.Millisecond))
 		return nil
 	}
-	b.Answer(boundary.DeliverCancel, boundary.GivenBack, "in %d rounds, the cancelled Receive returned %d messages, and the next Receive got the others within %s; %d lost a delivery attempt",
+	b.Answer(boundary.DeliverCancel, boundary.GivenBack, "in %d rounds, the cancelled Receive returned %d messages, and the next Receive got the others within %s; %d arrived as a redelivery",
 		rounds, caught, worst.Round(time.Millisecond), redelivered)
 	return nil
 }

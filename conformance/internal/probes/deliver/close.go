@@ -132,7 +132,7 @@ func bounds(b *bench.Bench, lease time.Duration) string {
 	if lease > 0 {
 		return fmt.Sprintf("the lease is %s", lease)
 	}
-	return fmt.Sprintf("there is no lease, the session is %s", b.Target.Session)
+	return fmt.Sprintf("there is no lease, and the session timeout is %s", b.Target.Session)
 }
 
 // allComeAgain receives and acks until r has got every ID in missing, and deletes each from the
@@ -191,7 +191,7 @@ var reconnectProbe = bench.Probe{
 		ID: boundary.DeliverRedeliverReconnect, Hop: 2,
 		Question: "If a consumer's connection is cut while it holds a message, when is the message redelivered?",
 		Answers:  bench.Answers(boundary.Never, boundary.Late, boundary.NoLease, boundary.AfterSession, boundary.AfterLease, boundary.AtOnce),
-		Meaning:  "The first consumer may not have noticed, so two may then process it.",
+		Meaning:  "The first consumer may not have noticed the cut, so two consumers may process the message at once.",
 	}},
 }
 
@@ -294,7 +294,7 @@ var prefetchProbe = bench.Probe{
 		ID: boundary.DeliverPrefetch, Hop: 2,
 		Question: "After a receiver takes n of many messages, can another receiver get the next one at once?",
 		Answers:  bench.Answers(boundary.Hoarded, boundary.Exact),
-		Meaning:  "Prefetched messages use up their leases in a buffer while other consumers are idle.",
+		Meaning:  "If not, prefetched messages use up their leases in a buffer while other consumers are idle.",
 	}},
 }
 

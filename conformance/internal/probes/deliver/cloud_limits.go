@@ -20,7 +20,7 @@ var renewalProbe = bench.Probe{
 		ID: boundary.DeliverCredentialRenewal, Hop: 2,
 		Question: "Do a publisher and a consumer keep working when a cloud service's temporary credential expires and is renewed?",
 		Answers:  bench.Answers(boundary.Stops, boundary.Works),
-		Meaning:  "The token of a role or a managed identity typically lasts an hour, so a service meets many expiries a day.",
+		Meaning:  "The token of a role or a managed identity typically lasts an hour, so it expires many times a day.",
 	}},
 }
 
@@ -117,7 +117,7 @@ func probeQuota(ctx context.Context, b *bench.Bench) error {
 	case err != nil:
 		return err
 	case refused() < throttledRequests:
-		return fmt.Errorf("only %d requests were throttled", refused())
+		return fmt.Errorf("only %d requests were throttled, which is too few to test the claim", refused())
 	case reports > allowed:
 		b.Answer(claim, boundary.Floods, "the consumer reported throttling %d times in %s", reports, time.Since(begun).Round(time.Second))
 	default:
@@ -137,7 +137,7 @@ func answerWithoutHook(b *bench.Bench, claim boundary.Claim, why string) {
 	}
 }
 
-var errStopped = errors.New("the error is final")
+var errStopped = errors.New("the publisher or consumer stopped with a permanent error")
 
 // keepTraffic runs Consume, passes one message through it, calls disturb, and passes roundsAfter
 // more messages. It returns how often Consume reported broker.ErrBusy. The error wraps

@@ -26,7 +26,7 @@ var deadLetterProbe = bench.Probe{
 		ID: boundary.DeliverDeadLetter, Hop: 2,
 		Question: "Where does a message go after the maximum number of nacks?",
 		Answers:  bench.Answers(boundary.Dropped, boundary.KeptApart, boundary.Moved),
-		Meaning:  "A dropped message is lost. One that is kept undelivered is easy to overlook.",
+		Meaning:  "A dropped message is lost. A message that the broker keeps but no longer delivers is easy to overlook.",
 	}},
 }
 
@@ -40,7 +40,7 @@ func probeDeadLetter(ctx context.Context, b *bench.Bench) error {
 	wish := func(w *broker.Entity) { w.MaxDeliveries, w.DeadLetter = 2, dead.Topic }
 	e, err := b.Setup(ctx, wish)
 	if errors.Is(err, broker.ErrUnsupported) {
-		b.NotApplicable(boundary.DeliverDeadLetter, "no dead-letter entity: %v", err)
+		b.NotApplicable(boundary.DeliverDeadLetter, "a dead-letter topic is not supported: %v", err)
 		return nil
 	}
 	if err != nil {
@@ -143,7 +143,7 @@ var afterMaxProbe = bench.Probe{
 		ID: boundary.DeliverDeadLetterAfterMax, Hop: 2,
 		Question: "Where does a message that crashes every consumer go after the maximum number of deliveries?",
 		Answers:  bench.Answers(boundary.Dropped, boundary.KeepsComing, boundary.Moved),
-		Meaning:  "A limit that counts only nacks never stops the most harmful messages.",
+		Meaning:  "A limit that counts only nacks never stops a message that crashes its consumers.",
 	}},
 }
 
@@ -313,12 +313,12 @@ var letterProbe = bench.Probe{
 		ID: boundary.DeliverDeadLetterReason, Hop: 2,
 		Question: "Does a dead-lettered message keep the reason that the consumer gave?",
 		Answers:  bench.Answers(boundary.Lost, boundary.Changed, boundary.Kept),
-		Meaning:  "Operators need the reason to triage it.",
+		Meaning:  "Operators need the reason to triage the message.",
 	}, {
 		ID: boundary.DeliverDeadLetterAttempts, Hop: 2,
 		Question: "Does a dead-lettered message keep its ID, key, body, headers and delivery count?",
 		Answers:  bench.Answers(boundary.Lost, boundary.Wrong, boundary.NoAttempts, boundary.Kept),
-		Meaning:  "Without its ID it can't be resubmitted safely.",
+		Meaning:  "Without its ID, the message can't be resubmitted safely.",
 	}},
 }
 
@@ -331,7 +331,7 @@ func probeLetter(ctx context.Context, b *bench.Bench) error {
 	e, letters, err := withLetters(ctx, b, 5, 0)
 	if errors.Is(err, broker.ErrUnsupported) {
 		for _, id := range []boundary.Claim{boundary.DeliverDeadLetterReason, boundary.DeliverDeadLetterAttempts} {
-			b.NotApplicable(id, "no dead-letter entity: %v", err)
+			b.NotApplicable(id, "a dead-letter topic is not supported: %v", err)
 		}
 		return nil
 	}
@@ -438,7 +438,7 @@ func probeDeadLetterLargest(ctx context.Context, b *bench.Bench) error {
 		e, letters, err = withLetters(ctx, b, 5, 0)
 	}
 	if errors.Is(err, broker.ErrUnsupported) {
-		b.NotApplicable(claim, "no dead-letter entity: %v", err)
+		b.NotApplicable(claim, "a dead-letter topic is not supported: %v", err)
 		return nil
 	}
 	if err != nil {

@@ -50,7 +50,7 @@ var exactlyOnceProbe = bench.Probe{
 		ID: boundary.DeliverExactlyOnce, Hop: 2,
 		Question: "With thousands of messages and random lost responses to publishes and acks, how often does each reach a healthy consumer?",
 		Answers:  bench.Answers(boundary.Lost, boundary.Duplicates, boundary.Once),
-		Meaning:  "This is what \"exactly-once\" delivers before any process crashes.",
+		Meaning:  "This shows whether exactly-once delivery holds when the network loses responses but no process crashes.",
 	}},
 }
 

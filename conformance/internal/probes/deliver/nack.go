@@ -76,7 +76,7 @@ func probeNack(ctx context.Context, b *bench.Bench) error {
 	}
 	switch {
 	case b.Target.Exclusive:
-		b.Answer(boundary.DeliverRedeliverNack, boundary.SameReceiver, "redelivered at once to the receiver that nacked it, which no other receiver can take it from; positions among %d messages: %v", nackBatch, places)
+		b.Answer(boundary.DeliverRedeliverNack, boundary.SameReceiver, "redelivered at once to the receiver that nacked it, because the subscription is exclusive; positions among %d messages: %v", nackBatch, places)
 	case behind == rounds:
 		b.Answer(boundary.DeliverRedeliverNack, boundary.Behind, "redelivered at once to another receiver, each time after the %s that waited", bench.Amount(nackBatch-1, "message", "messages"))
 	default:

@@ -38,7 +38,7 @@ var networkProbe = bench.Probe{
 		ID: boundary.SettleHalfOpen, Hop: 2,
 		Question: "If the network silently drops all traffic during an ack, does the call end with its context, and what does it report?",
 		Answers:  bench.Answers(boundary.Stuck, boundary.Guessed, boundary.SaysUnknown),
-		Meaning:  "Treating silence as success relies on an ack that never arrived.",
+		Meaning:  "If a missing response counts as success, the application relies on an ack that the broker never got.",
 	}},
 }
 
@@ -53,7 +53,7 @@ func probeNetwork(ctx context.Context, b *bench.Bench) error {
 		return err
 	}
 	if !returns {
-		b.NotVerifiable(boundary.DeliverSlow, "a Receive doesn't return")
+		b.NotVerifiable(boundary.DeliverSlow, "not tested, because an earlier Receive on the silent network never returned")
 		return nil
 	}
 	if e, err = b.Reopen(ctx, e); err != nil {

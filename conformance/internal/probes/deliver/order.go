@@ -22,7 +22,7 @@ var orderProbe = bench.Probe{
 		ID: boundary.DeliverOrderKey, Hop: 2,
 		Question: "Do the messages of one key stay in order, even after a nack?",
 		Answers:  bench.Answers(boundary.None, boundary.UntilNack, boundary.OverNack),
-		Meaning:  "A state machine needs order to survive redelivery.",
+		Meaning:  "A consumer that applies state changes needs them in order, even after a redelivery.",
 	}},
 }
 
@@ -78,7 +78,7 @@ func probeOrder(ctx context.Context, b *bench.Bench) error {
 	late, never := bench.CheckOrder(events, want, false), bench.CheckOrder(events, want, true)
 	switch {
 	case len(never) > 0:
-		b.Answer(boundary.DeliverOrderKey, boundary.None, "out of order at their first delivery: %v", never)
+		b.Answer(boundary.DeliverOrderKey, boundary.None, "these messages were out of order at their first delivery: %v", never)
 	case !b.IsOrdered():
 		// Order in one run with one receiver is not a guarantee.
 		b.Answer(boundary.DeliverOrderKey, boundary.None, "first deliveries were in order in this run, but the subscription promises no order")
@@ -336,7 +336,7 @@ var headOfLineProbe = bench.Probe{
 		ID: boundary.DeliverOrderHeadOfLine, Hop: 2,
 		Question: "On an ordered subscription, which messages wait behind an unsettled one?",
 		Answers:  bench.Answers(boundary.NoneWaits, boundary.AllWait, boundary.SameReceiver, boundary.KeyWaits),
-		Meaning:  "Ordering blocks that key. If all keys wait, one slow message stops the subscription.",
+		Meaning:  "To keep order, later messages of the same key must wait. If all keys wait, one slow message stops the subscription.",
 	}},
 }
 

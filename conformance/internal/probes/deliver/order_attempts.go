@@ -15,9 +15,9 @@ var orderAttemptsProbe = bench.Probe{
 	Name: "order-attempts", Run: probeOrderAttempts,
 	Claims: []bench.Claim{{
 		ID: boundary.DeliverOrderAttempts, Hop: 2,
-		Question: "If the lease of a key's first message ends on a prefetching receiver, is a delivery counted for the key's later messages too?",
+		Question: "If a prefetching receiver lets the lease of a key's first message expire, does the delivery count of the key's later messages rise too?",
 		Answers:  bench.Answers(boundary.Counted, boundary.NotCounted),
-		Meaning:  "If so, a message that crashes its consumers takes later messages of its key to the dead-letter topic, although no handler saw them.",
+		Meaning:  "If so, a message that crashes its consumers also gets later messages of its key dead-lettered, although no handler saw them.",
 	}},
 }
 

@@ -18,7 +18,7 @@ var orderReplicasProbe = bench.Probe{
 		ID: boundary.DeliverOrderReplicas, Hop: 2,
 		Question: "Does a second receiver get a share of a busy ordered subscription, with partitions if the broker has them?",
 		Answers:  bench.Answers(boundary.Duplicates, boundary.Standby, boundary.Shared),
-		Meaning:  "If it only stands by, more replicas add failover but no throughput, and a slow replica delays every key.",
+		Meaning:  "If the second receiver is only a standby, more replicas add failover but no throughput, and a slow replica delays every key.",
 	}},
 }
 

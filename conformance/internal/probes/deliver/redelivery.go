@@ -160,7 +160,7 @@ var crashProbe = bench.Probe{
 		ID: boundary.EffectCrashAfterEffect, Hop: 3,
 		Question: "Without a dedup store, how often is an effect applied if the consumer is killed between the effect and the ack?",
 		Answers:  bench.Answers(boundary.Lost, boundary.Twice, boundary.Once),
-		Meaning:  "No broker covers this hop. A marker committed with the effect does.",
+		Meaning:  "No broker can prevent this duplicate. An inbox can, by committing a marker together with the effect.",
 	}},
 }
 

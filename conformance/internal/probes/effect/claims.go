@@ -77,7 +77,7 @@ func guardedClaims(scenarios ...string) []bench.Claim {
 		{target.Position, "With the offset stored in the effect's transaction",
 			"One row per partition replaces a marker per message, unless messages are published twice.", nil},
 		{target.Lease, "With a Redis lease",
-			"A lease keeps healthy consumers apart. It does not make an effect exactly-once.", copies},
+			"A lease keeps healthy consumers from handling a message at the same time. It does not make an effect exactly-once.", copies},
 		{target.LeaseFenced, "With a Redis lease and a destination that checks fencing numbers",
 			"Only the destination can stop a consumer that has unknowingly lost its lease.", []string{zombied}},
 		{target.Call, "With a call record and a provider without idempotency keys",

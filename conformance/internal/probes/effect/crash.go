@@ -28,7 +28,7 @@ var zombieProbe = bench.Probe{
 		ID: boundary.EffectZombie, Hop: 3,
 		Question: "Without a dedup store, how often is an effect applied if the consumer is frozen past its lease and then continues?",
 		Answers:  bench.Answers(boundary.Lost, boundary.Twice, boundary.Once),
-		Meaning:  "Refusing the ack comes too late. The effect's own store must refuse the effect.",
+		Meaning:  "By the time the broker refuses the late ack, the effect is applied. Only the effect's own store can prevent the duplicate.",
 	}}, guardedClaims(zombied)...),
 }
 
@@ -106,7 +106,7 @@ func aloneWithIt(ctx context.Context, b *bench.Bench, zombie bench.Consumer, pub
 	err := b.CheckAlive(ctx, pub, next)
 	zombie.Thaw()
 	if err != nil {
-		return fmt.Errorf("%w, nor a later message: %w", bench.ErrNotOvertaken, err)
+		return fmt.Errorf("%w, and a later message didn't arrive either: %w", bench.ErrNotOvertaken, err)
 	}
 	deliveries := 0
 	for _, e := range b.History.Events() {

@@ -21,7 +21,7 @@ var replayProbe = bench.Probe{
 		ID: boundary.EffectCommitUnknown, Hop: 3,
 		Question: "Without a dedup store, how often is an effect applied if its response is lost and the consumer nacks?",
 		Answers:  bench.Answers(boundary.Lost, boundary.Twice, boundary.Once),
-		Meaning:  "Retrying may duplicate the effect and acking may lose it. Only a marker stored with the effect can tell.",
+		Meaning:  "Retrying may duplicate the effect and acking may lose it. Only a marker stored with the effect shows whether it was applied.",
 	}, {
 		ID: boundary.EffectRewind, Hop: 3,
 		Question: "Without a dedup store, how often is an effect applied if a log is read again from an earlier offset?",

@@ -59,7 +59,7 @@ func loseAnswers(ctx context.Context, b *bench.Bench, d *broker.Delivery, who st
 			return fmt.Errorf("%s: %q by %s: %w", s.Label(), d.ID, who, err)
 		}
 		if !lost() {
-			return fmt.Errorf("%s: no response was lost", s.Label())
+			return fmt.Errorf("%s: Guard.LoseAnswer was called, but the store lost no response", s.Label())
 		}
 		n, counted := s.Guard.Effects(ctx, d.ID)
 		if counted != nil {

@@ -19,7 +19,7 @@ var backlogProbe = bench.Probe{
 		ID: boundary.InspectBacklog, Hop: 2,
 		Question: "Does a group's backlog count its unsettled messages, and fall to zero once all are acked?",
 		Answers:  bench.Answers(boundary.Wrong, boundary.Unsupported, boundary.Approximate, boundary.Exact),
-		Meaning:  "Alerts and autoscalers rely on the backlog. The answer says how far the number of waiting messages can be trusted; the other figures must be right or unknown.",
+		Meaning:  "Alerts and autoscalers rely on the backlog. The answer rates the number of waiting messages. The other figures must be right or reported as unknown.",
 	}},
 }
 
@@ -97,7 +97,7 @@ func probeBacklog(ctx context.Context, b *bench.Bench) error {
 	if waiting.Waiting.Trust == broker.Exact {
 		answer = boundary.Exact
 	}
-	g.Answer(boundary.InspectBacklog, answer, "three waiting messages gave %s; the backlog was right with one in flight, and zero after the acks", formatBacklog(waiting))
+	g.Answer(boundary.InspectBacklog, answer, "with three messages waiting, the backlog was: %s; it was also right with one in flight, and zero after the acks", formatBacklog(waiting))
 	return nil
 }
 

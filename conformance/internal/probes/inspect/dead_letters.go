@@ -72,7 +72,7 @@ var removeProbe = bench.Probe{
 	Name: "dead-letter-remove", Run: answering[driver.ScanningConn](boundary.InspectDeadLetterRemove, probeRemove),
 	Claims: []bench.Claim{{
 		ID: boundary.InspectDeadLetterRemove, Hop: 2,
-		Question: "Can one dead letter be redriven and another deleted, while the others stay?",
+		Question: "Can one dead letter be redriven and another deleted, without affecting the others?",
 		Answers:  bench.Answers(boundary.Lost, boundary.Wrong, boundary.Ignored, boundary.Unsupported, boundary.Exact),
 		Meaning:  "An operator repairs some messages now and others later. On a log, removing a message must not remove the earlier ones.",
 	}},

@@ -16,7 +16,7 @@ var replayProbe = bench.Probe{
 	Name: "replay-since", Run: answering[driver.ReplayingConn](boundary.InspectReplay, probeReplay),
 	Claims: []bench.Claim{{
 		ID: boundary.InspectReplay, Hop: 2,
-		Question: "Can a group get its messages since a given time again, without skipping an unsettled one?",
+		Question: "Can a group replay its messages from a given time, without skipping an unsettled message?",
 		Answers:  bench.Answers(boundary.Lost, boundary.Ignored, boundary.Early, boundary.Unsupported, boundary.Exact),
 		Meaning:  "A replay repairs the damage of a faulty release. If it starts early it repeats effects, and if it moves the group forward it loses messages.",
 	}},
@@ -64,7 +64,7 @@ func probeReplay(ctx context.Context, b *bench.Bench) error {
 	case copies[before.ID] > 0:
 		return anomalyf(boundary.Early, "%q was published %s before the replay's time, but was delivered again", before.ID, replayGap)
 	}
-	b.Answer(boundary.InspectReplay, boundary.Exact, "%q was delivered again, and the earlier %q was not; a replay ahead of the group skipped nothing", after.ID, before.ID)
+	b.Answer(boundary.InspectReplay, boundary.Exact, "%q was delivered again, and the earlier %q was not; a replay before the group had received anything skipped no message", after.ID, before.ID)
 	return nil
 }
 

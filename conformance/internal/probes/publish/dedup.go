@@ -63,7 +63,7 @@ func probeVerdict(ctx context.Context, b *bench.Bench) error {
 	case again.Verdict == broker.Duplicate && again.Position == stored[0].Position && stored[0].Position != (broker.Position{}):
 		b.Answer(boundary.PublishDedupVerdict, boundary.DuplicateAt, "the retry's receipt is Duplicate, with the first copy's position %s", bench.FormatPosition(again.Position))
 	case again.Verdict == broker.Duplicate:
-		b.Answer(boundary.PublishDedupVerdict, boundary.Duplicate, "the retry's receipt is Duplicate, at %s where the first is at %s", bench.FormatPosition(again.Position), bench.FormatPosition(stored[0].Position))
+		b.Answer(boundary.PublishDedupVerdict, boundary.Duplicate, "the retry's receipt is Duplicate, with the position %s; the first copy's position is %s", bench.FormatPosition(again.Position), bench.FormatPosition(stored[0].Position))
 	case again.Verdict.OK() && copies[first.ID] == 1:
 		b.Answer(boundary.PublishDedupVerdict, boundary.Accepted, "the retry was not stored, but its receipt is %s, like that of a new message", again.Verdict)
 	case again.Verdict.OK():

@@ -117,7 +117,7 @@ var documentedProbe = bench.Probe{
 		ID: boundary.PublishRegion, Hop: 1,
 		Question: "Does the broker detect the same ID sent from two regions?",
 		Answers:  bench.Answers(boundary.None, boundary.OneRegion, boundary.AllRegions),
-		Meaning:  "After a regional failover, a producer retries where its IDs are unknown.",
+		Meaning:  "If not, a retry after a regional failover is stored again, because the other region doesn't know the ID.",
 	}},
 }
 

@@ -58,7 +58,7 @@ func probePublishOrder(ctx context.Context, b *bench.Bench) error {
 		return err
 	}
 	if i.Hits() == 0 {
-		return errors.New("no request was seen to be lost")
+		return errors.New("the fault that should drop a publish request matched no request")
 	}
 	if err := takeAll(ctx, b, e.Rcv, want); err != nil {
 		return err
@@ -80,7 +80,7 @@ func takeAll(ctx context.Context, b *bench.Bench, r broker.Receiver, want []stri
 	for len(left) > 0 {
 		d, err := b.MustReceive(ctx, r)
 		if err != nil {
-			return fmt.Errorf("missing, with a successful receipt: %s: %w", bench.Amount(len(left), "message", "messages"), err)
+			return fmt.Errorf("%s with a successful receipt never arrived: %w", bench.Amount(len(left), "message", "messages"), err)
 		}
 		if err := b.MustAck(ctx, r, &d); err != nil {
 			return err
@@ -123,7 +123,7 @@ func probePublishCancel(ctx context.Context, b *bench.Bench) error {
 		return err
 	}
 	if copies[applied.ID] == 0 {
-		return fmt.Errorf("%q was applied and never arrived", applied.ID)
+		return fmt.Errorf("the broker applied the publish of %q, but the message never arrived", applied.ID)
 	}
 	b.Note("the request that was lost left %s", bench.Amount(copies[never.ID], "copy", "copies"))
 	switch {
@@ -237,7 +237,7 @@ func probeRetryHorizon(ctx context.Context, b *bench.Bench) error {
 	case errors.Is(r.Err, broker.ErrWindowExceeded) && r.Verdict == broker.Unknown:
 		b.Answer(boundary.PublishRetryHorizon, boundary.WindowExceeded, "one copy; %v", r.Err)
 	default:
-		return fmt.Errorf("the retry past the window: %s: %w", r.Verdict, r.Err)
+		return fmt.Errorf("the retry after the dedup window has the unexpected receipt %s: %w", r.Verdict, r.Err)
 	}
 	return nil
 }
@@ -270,7 +270,7 @@ func unguarded(ctx context.Context, b *bench.Bench, e bench.Endpoints, guard bro
 	case r.Verdict == broker.Unknown && n == 1:
 		b.Answer(boundary.PublishRetryHorizon, boundary.NotRetried, "the broker remembers no IDs, so broker.Retry did not resend after the lost response: %v", r.Err)
 	default:
-		return fmt.Errorf("the response was lost; %s, %s: %w", bench.Amount(n, "copy", "copies"), r.Verdict, r.Err)
+		return fmt.Errorf("unexpected result after a lost response: the broker stored %s, and the receipt is %s: %w", bench.Amount(n, "copy", "copies"), r.Verdict, r.Err)
 	}
 	return nil
 }

@@ -31,7 +31,7 @@ var oversizeProbe = bench.Probe{
 	Name: "oversize", Needs: bench.NeedFault, Run: probeOversize,
 	Claims: []bench.Claim{{
 		ID: boundary.PublishOversize, Hop: 1,
-		Question: "Who refuses an oversized body, and are the publisher's other messages affected?",
+		Question: "Does the adapter or the broker refuse an oversized body, and are the publisher's other messages affected?",
 		Answers:  bench.Answers(boundary.HarmsOthers, boundary.RefusedOtherwise, boundary.RefusedByBroker, boundary.RefusedUnsent),
 		Meaning:  "If the broker closes the connection, every message in flight has an unknown outcome.",
 	}},
@@ -75,7 +75,7 @@ func probeOversize(ctx context.Context, b *bench.Bench) error {
 	next := b.Publish(bounded, e.Pub, after)[0]
 	copies, err := b.Copies(ctx, e.Pub, e.Rcv, ms[0], ms[2], after)
 	if err != nil {
-		return fmt.Errorf("after a body that is too large: %w", err)
+		return fmt.Errorf("drain the subscription after an oversized publish: %w", err)
 	}
 	if copies[ms[1].ID] > 0 || copies[alone.ID] > 0 {
 		return fmt.Errorf("a body of %d bytes was accepted, although the limit is %d", len(alone.Body), limit)
@@ -228,7 +228,7 @@ func probeUnauthorized(ctx context.Context, b *bench.Bench) (err error) {
 	}
 	friend, stranger, err := b.Instance.Guarded(ctx)
 	if err != nil {
-		return fmt.Errorf("a broker that requires credentials: %w", err)
+		return fmt.Errorf("start a broker that requires credentials: %w", err)
 	}
 	defer func() {
 		end, cancel := context.WithTimeout(context.WithoutCancel(ctx), bench.AnswerWithin)
@@ -239,7 +239,7 @@ func probeUnauthorized(ctx context.Context, b *bench.Bench) (err error) {
 	}()
 	c, err := friend.Open(ctx)
 	if err != nil {
-		return fmt.Errorf("with the right credentials: %w", err)
+		return fmt.Errorf("connect with the right credentials: %w", err)
 	}
 	defer func() {
 		end, cancel := context.WithTimeout(context.WithoutCancel(ctx), bench.AnswerWithin)
@@ -249,14 +249,14 @@ func probeUnauthorized(ctx context.Context, b *bench.Bench) (err error) {
 		}
 	}()
 	if err := c.Ensure(ctx, b.Entity); err != nil {
-		return fmt.Errorf("with the right credentials: %w", err)
+		return fmt.Errorf("create the topic with the right credentials: %w", err)
 	}
 	p, err := b.Publisher(ctx, c)
 	if err != nil {
 		return err
 	}
 	if _, err := b.MustPublish(ctx, p, b.Message()); err != nil {
-		return fmt.Errorf("with the right credentials: %w", err)
+		return fmt.Errorf("publish with the right credentials: %w", err)
 	}
 	b.History.Add(report.Producer, "stranger", "", "another producer, with wrong credentials")
 	where, verdict, took, why := tryStranger(ctx, b, stranger)
@@ -368,7 +368,7 @@ func pushedBack(ctx context.Context, b *bench.Bench, e bench.Endpoints) (m broke
 		m = b.Message()
 		r = b.Publish(bounded, e.Pub, m)[0]
 		if i.Hits() == 0 {
-			return m, r, errors.New("the broker was not seen to push back")
+			return m, r, errors.New("the fault that should throttle a publish matched no request")
 		}
 		return m, r, nil
 	}

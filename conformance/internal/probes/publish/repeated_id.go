@@ -20,7 +20,7 @@ const takenWithin = 20 * time.Second
 // untilTaken publishes m until its receipt is successful. Like an application, it retries
 // after Unknown, ErrUnavailable and ErrBusy.
 func untilTaken(ctx context.Context, b *bench.Bench, p broker.Publisher, m broker.Message) (broker.Receipt, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, takenWithin, fmt.Errorf("not accepted within %s", takenWithin))
+	ctx, cancel := context.WithTimeoutCause(ctx, takenWithin, fmt.Errorf("the publish was not accepted within %s", takenWithin))
 	defer cancel()
 	for {
 		r := b.Publish(ctx, p, m)[0]
@@ -112,7 +112,7 @@ var otherTopicProbe = bench.Probe{
 		ID: boundary.PublishDedupOtherTopic, Hop: 1,
 		Question: "If an ID is repeated on another topic (or another subject of the same stream), how many copies are delivered?",
 		Answers:  bench.Answers(boundary.Lost, boundary.Twice, boundary.Once),
-		Meaning:  "Where each topic tracks its own IDs, a rerouted retry is a new message.",
+		Meaning:  "If each topic tracks its own IDs, a rerouted retry is a new message.",
 	}},
 }
 
@@ -246,7 +246,7 @@ func lostRequest(ctx context.Context, b *bench.Bench, p broker.Publisher, m brok
 	cancel() // the caller gives up
 	r := <-receipts
 	if i.Applied() > 0 {
-		return r, errors.New("the broker was seen to apply the request that should have been lost")
+		return r, errors.New("the broker applied the request that the fault should have dropped")
 	}
 	return r, nil
 }
@@ -257,7 +257,7 @@ var afterPurgeProbe = bench.Probe{
 		ID: boundary.PublishDedupAfterPurge, Hop: 1,
 		Question: "If an ID is repeated after a purge, how often was it stored in total?",
 		Answers:  bench.Answers(boundary.Lost, boundary.Twice, boundary.Once),
-		Meaning:  "If IDs outlive a purge, resent messages are dropped. If they don't, a late retry gets in.",
+		Meaning:  "If IDs outlive a purge, resent messages are dropped. If they don't, a late retry is stored again.",
 	}},
 }
 

@@ -49,7 +49,7 @@ var lostResponseProbe = bench.Probe{
 		ID: boundary.PublishDedupLostResponse, Hop: 1,
 		Question: "If a publish response is lost and the same publisher retries, how often is the message stored?",
 		Answers:  bench.Answers(boundary.Lost, boundary.Twice, boundary.Once),
-		Meaning:  "This is the most common fault on hop 1: a timeout does not say whether the broker stored the message.",
+		Meaning:  "This is the most common fault on hop 1: after a timeout, the producer can't know whether the broker stored the message.",
 	}},
 }
 
@@ -83,7 +83,7 @@ var newProducerProbe = bench.Probe{
 		ID: boundary.PublishDedupNewProducer, Hop: 1,
 		Question: "If a publish response is lost and the producer restarts before retrying, how often is the message stored?",
 		Answers:  bench.Answers(boundary.Lost, boundary.Twice, boundary.Once),
-		Meaning:  "Deduplication tied to a producer session ends with the process.",
+		Meaning:  "If deduplication is tied to a producer's session, a retry after a restart is stored again.",
 	}},
 }
 
@@ -209,7 +209,7 @@ var concurrentProbe = bench.Probe{
 		ID: boundary.PublishDedupConcurrent, Hop: 1,
 		Question: "If two publishers send the same ID at the same time, how often is it stored?",
 		Answers:  bench.Answers(boundary.Lost, boundary.Twice, boundary.Once),
-		Meaning:  "Two producers overlap during a failover.",
+		Meaning:  "During a failover, the old and the new producer can both send the same message.",
 	}},
 }
 

@@ -17,7 +17,7 @@ var partialRouteProbe = bench.Probe{
 		ID: boundary.PublishPartialRoute, Hop: 1,
 		Question: "If one of a topic's subscriptions can't take a message, what does the receipt say, and do the others get it?",
 		Answers:  bench.Answers(boundary.Lost, boundary.ClaimedRefused, boundary.LeftOut, boundary.UnknownStored, boundary.UnknownNowhere, boundary.AllOrNone),
-		Meaning:  "Resending it under a new ID gives the other subscriptions a duplicate that no store can detect.",
+		Meaning:  "Resending the message under a new ID gives the other subscriptions a duplicate that no store can detect.",
 	}},
 }
 
@@ -87,7 +87,7 @@ func besideFull(ctx context.Context, b *bench.Bench, e bench.Endpoints) (broker.
 		return nil, err
 	}
 	if err != nil {
-		return nil, fmt.Errorf("a second subscription that is full: %w", err)
+		return nil, fmt.Errorf("create a second, full subscription: %w", err)
 	}
 	b.DeleteLater(broker.Entity{Topic: b.Entity.Topic, Subscription: name})
 	r, err := e.Conn.OpenReceiver(ctx, name)

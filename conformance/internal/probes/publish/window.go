@@ -57,7 +57,7 @@ var windowProbe = bench.Probe{
 		ID: boundary.PublishDedupWindow, Hop: 1,
 		Question: "How long does the broker remember a dedup ID, compared with its configured window?",
 		Answers:  bench.Answers(boundary.None, boundary.Shorter, boundary.AsConfigured, boundary.Longer),
-		Meaning:  "A later retry silently creates a second message.",
+		Meaning:  "A retry after the window silently creates a second message.",
 	}},
 }
 
@@ -257,7 +257,7 @@ func probeWindowAnchor(ctx context.Context, b *bench.Bench) error {
 		anchor(b, window, copies[soon.ID], copies[early.ID], copies[late.ID], copies[both.ID])
 		return nil
 	}
-	return errors.New("this machine was too slow three times")
+	return errors.New("in three attempts, this machine was too slow to send the retries within the dedup window")
 }
 
 // anchor answers publish.dedup.window.anchor from the number of stored copies of four IDs. soon
@@ -268,7 +268,7 @@ func anchor(b *bench.Bench, window time.Duration, soon, early, late, both int) {
 	seen := fmt.Sprintf("copies of an ID retried at once, at %s, at %s, and at both of these times: %d, %d, %d and %s", window*3/4, window*5/4, soon, early, late, bench.Amount(both, "copy", "copies"))
 	switch {
 	case slices.Contains([]int{soon, early, late, both}, 0):
-		b.NotVerifiable(id, "a first message is lost: %s", seen)
+		b.NotVerifiable(id, "one of the messages never arrived: %s", seen)
 	case soon > 1:
 		b.Answer(id, boundary.None, "no ID is deduplicated: %s", seen)
 	case early > 1:

@@ -18,7 +18,7 @@ var finalProbe = bench.Probe{
 		ID: boundary.SettleFinal, Hop: 2,
 		Question: "Is a message redelivered after a confirmed ack: within three leases, on a new connection, or after a broker restart?",
 		Answers:  bench.Answers(boundary.Redelivered, boundary.Final),
-		Meaning:  "If so, even confirmed acks need a dedup store behind them.",
+		Meaning:  "If so, even confirmed acks can't prevent duplicates, and the consumer needs a dedup store.",
 	}, {
 		ID: boundary.DeliverRedeliverAfterAck, Hop: 2,
 		Question: "Is any message redelivered after a confirmed ack, including batched acks and acks just before a disconnect?",

@@ -24,7 +24,7 @@ var settleOnItsWayProbe = bench.Probe{
 		ID: boundary.SettleCancel, Hop: 2,
 		Question: "If the context ends while an ack is in flight, what does a repeated ack report?",
 		Answers:  bench.Answers(boundary.ClaimedDone, boundary.ClaimedLost, boundary.StaysUnknown, boundary.ConfirmedAgain),
-		Meaning:  "This happens at every shutdown, and any guess is sometimes wrong.",
+		Meaning:  "This can happen at every shutdown. If the adapter guesses the outcome, it is sometimes wrong.",
 	}},
 }
 

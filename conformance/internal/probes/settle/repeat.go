@@ -140,7 +140,7 @@ func partBad(ctx context.Context, b *bench.Bench, e bench.Endpoints, spent *brok
 		{Delivery: &ds[1], Action: broker.Ack},
 	})
 	if err == nil && more[1].Outcome.Err == nil {
-		b.Note("This broker accepted both a dead-lettering and a nack with a delay of %s. So the batch had only one bad settlement, which the fence refuses.", farAway)
+		b.Note("This broker accepted both a dead-lettering and a nack with a delay of %s. So the batch had only one invalid settlement, a nack after an ack, which Onceline itself refuses.", farAway)
 	}
 	return append(s, more...), err
 }
@@ -212,5 +212,5 @@ func told(o broker.Outcome) string {
 	if o.Err != nil {
 		return fmt.Sprintf("refused (%v)", o.Err)
 	}
-	return fmt.Sprintf("answered %s", o.State)
+	return fmt.Sprintf("accepted (%s)", o.State)
 }

@@ -39,12 +39,12 @@ var vendorStaleProbe = bench.Probe{
 	Name: "vendor-stale", Run: probeVendorStale,
 	Claims: []bench.Claim{{
 		ID: boundary.VendorSettleStale, Hop: 2,
-		Question: "What does the broker itself do with such a late ack, when Onceline's fence is off?",
+		Question: "What does the broker itself do with an ack that arrives after the lease has passed to another consumer, when Onceline's fence is off?",
 		Answers:  bench.Answers(boundary.TakesEffect, boundary.ClaimedDone, boundary.Refused),
-		Meaning:  "This is what other clients of the broker get.",
+		Meaning:  "Clients that don't use Onceline get this behaviour.",
 	}, {
 		ID: boundary.VendorSettleForeign, Hop: 2,
-		Question: "Does the current holder keep its delivery after such a late ack, when Onceline's fence is off?",
+		Question: "Does the current holder keep its delivery after another consumer's late ack, when Onceline's fence is off?",
 		Answers:  bench.Answers(boundary.TakenUnnoticed, boundary.TakenTold, boundary.Kept),
 		Meaning:  "One client without a fence can take messages from all others.",
 	}},

@@ -15,7 +15,7 @@ var beforeRedeliveryProbe = bench.Probe{
 	Name: "before-redelivery", Run: probeBeforeRedelivery,
 	Claims: []bench.Claim{{
 		ID: boundary.SettleStaleBeforeRedelivery, Hop: 2,
-		Question: "What does a late ack do and report if nobody else has the message yet?",
+		Question: "What does a late ack do and report if no other consumer has the message yet?",
 		Answers:  bench.Answers(boundary.ClaimedDone, boundary.ClaimedLost, boundary.Refused, boundary.TakesEffect),
 		Meaning:  "A wrong outcome means that work is done twice or never.",
 	}},
@@ -111,7 +111,7 @@ var zombieSettleProbe = bench.Probe{
 	Name: "zombie-settle", Run: probeZombieSettle,
 	Claims: []bench.Claim{{
 		ID: boundary.FenceZombie, Hop: 2,
-		Question: "If a consumer is frozen past its lease and then settles, is it refused and told so?",
+		Question: "If a consumer is frozen past its lease and then settles, is the settle refused, and does the consumer learn that?",
 		Answers:  bench.Answers(boundary.TakesEffect, boundary.ClaimedDone, boundary.StaysUnknown, boundary.Refused),
 		Meaning:  "A paused process does not notice the pause. It must learn that it lost the message.",
 	}, {

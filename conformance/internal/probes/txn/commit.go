@@ -160,7 +160,7 @@ func resolve(ctx context.Context, b *bench.Bench, x broker.Transactor, tx broker
 	end := time.Now().Add(max(bench.AnswerWithin, b.LongWait()))
 	for l.end.State == broker.Unknown {
 		if !errors.Is(l.end.Err, broker.ErrUnknownOutcome) {
-			return fmt.Errorf("a commit without a response: %w", l.end.Err)
+			return fmt.Errorf("a commit without a response should return ErrUnknownOutcome, but returned: %w", l.end.Err)
 		}
 		try, cancel := context.WithTimeout(ctx, bench.AnswerWithin)
 		o, err := tx.Resolve(try)
@@ -184,7 +184,7 @@ var txnTimeoutProbe = bench.Probe{
 		ID: boundary.TxnTimeout, Hop: 2,
 		Question: "What happens to a transaction that outlives its timeout, and what does its commit report?",
 		Answers:  bench.Answers(boundary.ClaimedDone, boundary.ClaimedLost, boundary.Ignored, boundary.Unsupported, boundary.AbortedTold),
-		Meaning:  "An abandoned transaction blocks readers until then. A slow instance must learn that its work was undone.",
+		Meaning:  "An abandoned transaction blocks readers until its timeout. A slow instance must learn that its work was undone.",
 	}},
 }
 
@@ -251,7 +251,7 @@ func probeTxnTimeout(ctx context.Context, b *bench.Bench) error {
 	case o.State == broker.Confirmed:
 		b.Answer(id, boundary.ClaimedDone, "%s", said)
 	case o.State != broker.LeaseLost:
-		return fmt.Errorf("no answer: %s", said)
+		return fmt.Errorf("the commit's outcome is neither Confirmed nor LeaseLost: %s", said)
 	case n > 0:
 		b.Answer(id, boundary.ClaimedLost, "%s", said)
 	default:

@@ -61,7 +61,7 @@ var txnProbe = bench.Probe{
 		ID: boundary.TxnRewind, Hop: 2,
 		Question: "After an abort, are the inputs redelivered in order and before later messages?",
 		Answers:  bench.Answers(boundary.Never, boundary.AfterLease, boundary.Behind, boundary.AtOnce),
-		Meaning:  "A receiver that just continues silently skips the aborted inputs.",
+		Meaning:  "If the receiver just continues after an abort, it silently skips the aborted inputs.",
 	}},
 }
 
@@ -196,7 +196,7 @@ func writeRow(ctx context.Context, b *bench.Bench, p *txnPlay, d broker.Delivery
 
 func orSo(err error) string {
 	if err == nil {
-		return "taken"
+		return "accepted"
 	}
 	return err.Error()
 }
@@ -216,7 +216,7 @@ func playAborted(ctx context.Context, b *bench.Bench, x broker.Transactor, p *tx
 	if err := uncommitted(ctx, b, p, ds); err != nil {
 		return err
 	}
-	b.History.Add(report.Producer, "abort", "", "asked for")
+	b.History.Add(report.Producer, "abort", "", "requested")
 	if err := tx.Abort(ctx); err != nil {
 		return fmt.Errorf("abort: %w", err)
 	}
@@ -385,7 +385,7 @@ func answerRewind(b *bench.Bench, p *txnPlay) {
 	case !p.settles:
 		b.NotApplicable(boundary.TxnRewind, "a transaction can't include acks on this target, so an abort releases no inputs")
 	case p.late != "":
-		b.Answer(boundary.TxnRewind, p.late, "after the abort %s; not all of %s at once", come, strings.Join(want, ", "))
+		b.Answer(boundary.TxnRewind, p.late, "after the abort %s; the inputs %s were not all redelivered at once", come, strings.Join(want, ", "))
 	case slices.Equal(p.again, want):
 		b.Answer(boundary.TxnRewind, boundary.AtOnce, "after the abort %s, the last of which wasn't in the transaction", come)
 	default:

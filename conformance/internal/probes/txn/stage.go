@@ -112,7 +112,7 @@ func commit(ctx context.Context, b *bench.Bench, tx broker.Transaction) broker.O
 // commitNow is like commit, but the caller must hold b.Commits.
 func commitNow(ctx context.Context, b *bench.Bench, tx broker.Transaction) broker.Outcome {
 	for {
-		b.History.Add(report.Producer, "commit", "", "asked for")
+		b.History.Add(report.Producer, "commit", "", "requested")
 		o, err := tx.Commit(ctx)
 		b.History.Add(report.Broker, "commit", "", "%s", saidOf(o, err))
 		o.Err = err
