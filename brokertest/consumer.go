@@ -181,12 +181,12 @@ func (c *consumer) crash(when string) {
 // again. Without this limit, a handler that retries without sleeping would loop forever.
 const maxRefusals = 1000
 
-// refusal returns the error with which a call to dependency must fail because the consumer has
-// crashed or the dependency has an outage. It returns nil if the call may proceed.
+// injectedOutageError returns the error with which a call to dependency must fail because the
+// consumer has crashed or the dependency has an outage. It returns nil if the call may proceed.
 //
 // A handler that retries forever would hang the test. So calls proceed again after maxRefusals
 // failures or after run.stall, as if the network had recovered.
-func (c *consumer) refusal(dependency *Dependency) error {
+func (c *consumer) injectedOutageError(dependency *Dependency) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if dependency == nil || !c.crashed.Load() && c.down != dependency {
@@ -221,15 +221,15 @@ func (c *consumer) takeFault(s step) *fault {
 	return f
 }
 
-// reach is called when the consumer reaches step s, and injects any fault that is due there. It
+// reachStep is called when the consumer reaches step s, and injects any fault that is due there. It
 // returns the error with which the step's call must fail, or nil.
-func (c *consumer) reach(s step) error {
+func (c *consumer) reachStep(s step) error {
 	r := c.run
 	if c.delayBackground.Load() && !s.after && !onHandlerGoroutine() {
 		s.pause(r.test.duration(time.Millisecond, 100*time.Millisecond), c.ctx.Done())
 	}
 	if !s.after {
-		if err := c.refusal(s.dependency); err != nil {
+		if err := c.injectedOutageError(s.dependency); err != nil {
 			return err
 		}
 	}

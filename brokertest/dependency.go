@@ -22,7 +22,7 @@ func Step(ctx context.Context, name string) {
 	if d == nil {
 		return
 	}
-	_ = d.consumer.reach(step{name: name}) // the only error is a crash
+	_ = d.consumer.reachStep(step{name: name}) // the only error is a crash
 	// Exit the goroutine only once. Its deferred calls may call Step again, and must be able to
 	// continue and release a fake's locks.
 	if d.consumer.crashed.Load() && !d.exited.Swap(true) {
@@ -105,7 +105,7 @@ func (d *Dependency) before(c *consumer, s step) error {
 	}
 	c.run.addWrites(d.kind, 0)
 	s.dependency = d
-	return c.reach(s)
+	return c.reachStep(s)
 }
 
 func (d *Dependency) after(c *consumer, s step, writes int64) error {
@@ -114,7 +114,7 @@ func (d *Dependency) after(c *consumer, s step, writes int64) error {
 	}
 	c.run.addWrites(d.kind, writes)
 	s.dependency, s.after = d, true
-	return c.reach(s)
+	return c.reachStep(s)
 }
 
 // Publisher wraps p so that the scenarios can inject faults before and after each Publish, as

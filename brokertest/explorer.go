@@ -15,12 +15,12 @@ import (
 // suite is the state that the scenarios of one Test share.
 type suite struct {
 	Test
-	name       string     // the name of the Go test
-	clean      *run       // the run without faults
-	sawWrapper bool       // the clean run created or called a Dependency
-	passed     []scenario // the scenarios that have passed so far
-	failed     []Scenario // the scenarios that have failed so far
-	patientRun *run       // the first run that waited longWait, in real time, for a postponed message
+	name        string     // the name of the Go test
+	clean       *run       // the run without faults
+	sawWrapper  bool       // the clean run created or called a Dependency
+	passed      []scenario // the scenarios that have passed so far
+	failed      []Scenario // the scenarios that have failed so far
+	longWaitRun *run       // the first run that waited longWait, in real time, for a postponed message
 }
 
 // explorer executes the runs of one scenario, and stops at the first failure.

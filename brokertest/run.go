@@ -286,10 +286,10 @@ func (r *run) retryPause(d *delivery) time.Duration {
 	switch {
 	case waited >= cmp.Or(test.MaxPostpone, test.duration(2*time.Hour, 2*time.Minute)) && m.deliveries >= maxDeliveries:
 		r.fail(fmt.Errorf("%s %w after %v: %w", m.ID, errPostponed, waited.Round(time.Second), d.err))
-	case impatient && test.patientRun == nil && waited >= longWait:
-		test.patientRun = r
+	case impatient && test.longWaitRun == nil && waited >= longWait:
+		test.longWaitRun = r
 		fmt.Fprintf(os.Stderr, "brokertest: %s waits in real time for a postponed message; %s\n", test.name, shortenLease)
-	case impatient && test.patientRun != nil && test.patientRun != r && waited >= shortWait:
+	case impatient && test.longWaitRun != nil && test.longWaitRun != r && waited >= shortWait:
 		r.fail(errCutShort)
 	}
 	return max(pause, waited/10) // the pause grows with the wait, so that a long wait needs few deliveries

@@ -8,9 +8,9 @@ import (
 	"github.com/onceline/onceline/broker"
 )
 
-// atEachStep runs script once for each message and each step of that message's handler. Every
+// runAtEachStep runs script once for each message and each step of that message's handler. Every
 // run injects a fault of the given kind at a different step.
-func atEachStep(e *explorer, kind faultKind, script func(r *run, message int)) {
+func runAtEachStep(e *explorer, kind faultKind, script func(r *run, message int)) {
 	for i := range e.Messages {
 		for step, reached := 1, true; reached; step++ {
 			reached = e.runScript(func(r *run) {
@@ -24,7 +24,7 @@ func atEachStep(e *explorer, kind faultKind, script func(r *run, message int)) {
 // injectAtEachStep runs once for each step of each message. Each run injects a crash or an error
 // at that step, and then redelivers the unsettled messages.
 func injectAtEachStep(e *explorer, kind faultKind) {
-	atEachStep(e, kind, func(r *run, i int) {
+	runAtEachStep(e, kind, func(r *run, i int) {
 		c := r.startConsumer()
 		r.consume(c, r.log[:i]...)
 		batch, rest := r.nextBatch(r.log[i:])
@@ -81,10 +81,10 @@ func (r *run) startStalled(i int, loseLease bool) *delivery {
 	return d
 }
 
-// duringStall runs work while d's handler is stalled, and returns when both have ended. If work
+// runDuringStall runs work while d's handler is stalled, and returns when both have ended. If work
 // blocks on a sync.Mutex, the stall ends early. The handler may hold that mutex, and virtual
 // time can't pass while a goroutine waits for it.
-func (r *run) duringStall(d *delivery, work func()) {
+func (r *run) runDuringStall(d *delivery, work func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -122,11 +122,11 @@ func overlap(e *explorer) {
 			r.await(d)
 		})
 	}
-	atEachStep(e, stall, func(r *run, i int) {
+	runAtEachStep(e, stall, func(r *run, i int) {
 		d := r.startStalled(i, true)
 		rest := takeOver(r, d, i)
 		second := r.startConsumer()
-		r.duringStall(d, func() { r.consume(second, rest...) })
+		r.runDuringStall(d, func() { r.consume(second, rest...) })
 	})
 }
 
@@ -169,7 +169,7 @@ func concurrent(e *explorer) {
 // interleave stalls a delivery at each step, and meanwhile delivers later messages with
 // other keys to the same consumer or to a second one.
 func interleave(e *explorer, sameConsumer bool) {
-	atEachStep(e, stall, func(r *run, i int) {
+	runAtEachStep(e, stall, func(r *run, i int) {
 		others, rest := splitByKey(r.log[i:], len(r.log))
 		if len(others) == 1 {
 			r.consume(r.startConsumer(), r.log...)
@@ -181,7 +181,7 @@ func interleave(e *explorer, sameConsumer bool) {
 			c = r.startConsumer()
 		}
 		var deliveries []*delivery
-		r.duringStall(d, func() {
+		r.runDuringStall(d, func() {
 			for _, m := range others[1:] {
 				deliveries = append(deliveries, r.handleAll(c, []*storedMessage{m})...)
 			}

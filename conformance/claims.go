@@ -71,7 +71,7 @@ func Probes() []Probe {
 		}
 		ps = append(ps, p)
 	}
-	slices.SortStableFunc(ps, func(a, b Probe) int { return position(probeOrder, a.Name) - position(probeOrder, b.Name) })
+	slices.SortStableFunc(ps, func(a, b Probe) int { return indexOrLast(probeOrder, a.Name) - indexOrLast(probeOrder, b.Name) })
 	return ps
 }
 
@@ -88,13 +88,13 @@ func sortedClaims() []Claim {
 		}
 	}
 	slices.SortStableFunc(cs, func(a, b Claim) int {
-		return cmp.Or(a.Hop-b.Hop, position(claimOrder, string(a.ID))-position(claimOrder, string(b.ID)))
+		return cmp.Or(a.Hop-b.Hop, indexOrLast(claimOrder, string(a.ID))-indexOrLast(claimOrder, string(b.ID)))
 	})
 	return cs
 }
 
-// position returns the index of name in order, or len(order) if it is not listed.
-func position(order []string, name string) int {
+// indexOrLast returns the index of name in order, or len(order) if it is not listed.
+func indexOrLast(order []string, name string) int {
 	if i := slices.Index(order, name); i >= 0 {
 		return i
 	}

@@ -12,9 +12,9 @@ import (
 const (
 	// sampleEvery is the interval between measurements of the scheduling delay.
 	sampleEvery = 10 * time.Millisecond
-	// calmDelay is the largest scheduling delay at which the process counts as idle enough to
+	// idleDelay is the largest scheduling delay at which the process counts as idle enough to
 	// start an additional probe.
-	calmDelay = 10 * time.Millisecond
+	idleDelay = 10 * time.Millisecond
 	// stallDelay is the scheduling delay at which the process counts as starved of CPU, so that
 	// a probe's timing can't be trusted. A round trip to an emulator incurs the scheduling delay
 	// about ten times.
@@ -25,24 +25,24 @@ const (
 // unexpected answer to CPU starvation.
 const TooBusy = "the machine is too busy"
 
-// load limits the number of concurrent probes according to the CPU load. Probes measure real
+// loadLimiter limits the number of concurrent probes according to the CPU load. Probes measure real
 // time, and embedded brokers run in the same process, so too many probes at once would make a
-// correct broker look late. A nil *load admits every probe and reports no stalls.
-type load struct {
+// correct broker look late. A nil *loadLimiter admits every probe and reports no stalls.
+type loadLimiter struct {
 	minimum chan struct{} // semaphore for the probes that may run however busy the machine is
-	calm    chan struct{} // admits one additional probe whenever the measured delay is at most calmDelay
+	idle    chan struct{} // admits one additional probe whenever the measured delay is at most idleDelay
 	heavy   chan struct{} // semaphore for the probes that keep a CPU busy
 
 	mu        sync.Mutex
 	lastStall time.Time
 }
 
-func newLoad(cpus int) *load {
-	return &load{minimum: make(chan struct{}, 4*cpus), calm: make(chan struct{}), heavy: make(chan struct{}, max(1, cpus/2))}
+func newLoadLimiter(cpus int) *loadLimiter {
+	return &loadLimiter{minimum: make(chan struct{}, 4*cpus), idle: make(chan struct{}), heavy: make(chan struct{}, max(1, cpus/2))}
 }
 
 // watch measures how long a runnable goroutine waits for a CPU, until ctx ends.
-func (l *load) watch(ctx context.Context) {
+func (l *loadLimiter) watch(ctx context.Context) {
 	var recent time.Duration // the largest delay so far, with exponential decay
 	for start := time.Now(); sleep.For(ctx, sampleEvery); start = time.Now() {
 		runtime.Gosched() // a timer skips the run queue, so yield to include the delay that network events see
@@ -52,39 +52,39 @@ func (l *load) watch(ctx context.Context) {
 	}
 }
 
-func (l *load) record(delay, recent time.Duration) {
+func (l *loadLimiter) record(delay, recent time.Duration) {
 	if delay >= stallDelay {
 		l.mu.Lock()
 		l.lastStall = time.Now()
 		l.mu.Unlock()
 	}
-	if recent <= calmDelay {
+	if recent <= idleDelay {
 		select {
-		case l.calm <- struct{}{}:
+		case l.idle <- struct{}{}:
 		default:
 		}
 	}
 }
 
 // admit blocks until a probe may start. Call done when the probe has ended.
-func (l *load) admit(needs Need) (done func()) {
+func (l *loadLimiter) admit(needs Need) (done func()) {
 	if l == nil {
 		return func() {}
 	}
-	places, calm := l.minimum, l.calm
+	slots, idle := l.minimum, l.idle
 	if needs.Has(NeedQuiet) {
-		places, calm = l.heavy, nil
+		slots, idle = l.heavy, nil
 	}
 	select {
-	case places <- struct{}{}:
-		return func() { <-places }
-	case <-calm:
+	case slots <- struct{}{}:
+		return func() { <-slots }
+	case <-idle:
 		return func() {}
 	}
 }
 
 // stalledSince reports whether the process was starved of CPU after t.
-func (l *load) stalledSince(t time.Time) bool {
+func (l *loadLimiter) stalledSince(t time.Time) bool {
 	if l == nil {
 		return false
 	}

@@ -17,7 +17,7 @@ import (
 
 func TestLoadAdmitsExtraProbesOnlyWhileCalm(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		l := newLoad(1)
+		l := newLoadLimiter(1)
 		var running atomic.Int32
 		end := make(chan struct{})
 		defer close(end)
@@ -33,7 +33,7 @@ func TestLoadAdmitsExtraProbesOnlyWhileCalm(t *testing.T) {
 			want  int32
 		}{
 			{stallDelay, 5}, // the minimum of four, and one heavy probe
-			{2 * calmDelay, 5},
+			{2 * idleDelay, 5},
 			{0, 6},
 			{0, 7},
 			{0, 7}, // the second heavy probe waits for the first
@@ -64,7 +64,7 @@ func TestProbeIsRepeatedAfterAStall(t *testing.T) {
 		"a duplicate in a stall":    {true, []boundary.Answer{boundary.Twice}, report.Weaker},
 	} {
 		bubbletest.Run(t, func(t *testing.T) {
-			o, runs := Options{Timeout: time.Minute, load: newLoad(1)}, 0
+			o, runs := Options{Timeout: time.Minute, load: newLoadLimiter(1)}, 0
 			p := Probe{"made-up", claims(claim), 0, func(_ context.Context, b *Bench) error {
 				time.Sleep(time.Second)
 				if c.stall {
@@ -98,7 +98,7 @@ func TestOverloadExcusesOnlyTiming(t *testing.T) {
 	} {
 		bubbletest.Run(t, func(t *testing.T) {
 			target := Target{Boundary: boundary.Boundary{Entries: map[boundary.Claim]boundary.Entry{c.claim: {Declared: c.declared}}}}
-			o, runs := Options{Timeout: time.Minute, ExcuseOverload: true, load: newLoad(1)}, 0
+			o, runs := Options{Timeout: time.Minute, ExcuseOverload: true, load: newLoadLimiter(1)}, 0
 			p := Probe{"made-up", claims(c.claim), 0, func(_ context.Context, b *Bench) error {
 				time.Sleep(time.Second)
 				if runs++; runs <= c.stalls {

@@ -62,22 +62,22 @@ func RunMutants(ctx context.Context, t Target, ms []Mutant, o Options, tell func
 			o.Claims = append(o.Claims, string(m.Claim))
 		}
 	}
-	itself, err := Run(ctx, t, o)
+	baseline, err := Run(ctx, t, o)
 	if err != nil {
 		return nil, err
 	}
 	var mu sync.Mutex
 	trials, decided := make([]Trial, len(ms)), make([]bool, len(ms))
-	places := make(chan struct{}, o.Parallel)
+	slots := make(chan struct{}, o.Parallel)
 	var all sync.WaitGroup
 	for i := range ms {
-		places <- struct{}{}
+		slots <- struct{}{}
 		all.Go(func() {
-			defer func() { <-places }()
+			defer func() { <-slots }()
 			if ctx.Err() != nil {
 				return
 			}
-			trial := runTrial(ctx, ms[i], t, &itself.Targets[0], o)
+			trial := runTrial(ctx, ms[i], t, &baseline.Targets[0], o)
 			if ctx.Err() != nil {
 				return // the interruption may have caused the result
 			}
@@ -100,10 +100,10 @@ func RunMutants(ctx context.Context, t Target, ms []Mutant, o Options, tell func
 }
 
 // runTrial tests one mutant. baseline has the findings of the unmodified adapter.
-func runTrial(ctx context.Context, m Mutant, t Target, itself *report.Target, o Options) Trial {
+func runTrial(ctx context.Context, m Mutant, t Target, baseline *report.Target, o Options) Trial {
 	start := time.Now()
 	trial := Trial{Mutant: m, Target: t.Name}
-	f, err := findingFor(itself, m)
+	f, err := findingFor(baseline, m)
 	switch {
 	case err != nil:
 		trial.Err = fmt.Errorf("test the unmodified adapter: %w", err)

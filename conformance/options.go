@@ -42,7 +42,7 @@ type Options struct {
 	mutant  *Mutant        // the bug to inject into the adapter; nil for none
 	barrier *bench.Barrier // shared by probes that restart or kill the broker together
 	commits *sync.RWMutex  // shared by the probes of one server
-	load    *load          // shared by all probes of the run
+	load    *loadLimiter   // shared by all probes of the run
 	nonce   uint64         // makes entity names differ from an earlier run's
 }
 

@@ -62,16 +62,16 @@ func RunAll(ctx context.Context, targets []Target, o Options) (*report.Report, e
 	}
 	if o.Progress != nil {
 		var mu sync.Mutex
-		tell := o.Progress
+		progress := o.Progress
 		o.Progress = func(target string, f report.Finding, done, of int) {
 			mu.Lock()
 			defer mu.Unlock()
-			tell(target, f, done, of)
+			progress(target, f, done, of)
 		}
 	}
 	r := &report.Report{Schema: report.Schema, Toolkit: o.Toolkit, Command: o.Command, Seed: o.Seed,
 		Started: time.Now(), Claims: o.catalogue(), Targets: make([]report.Target, len(targets))}
-	o.load = newLoad(runtime.GOMAXPROCS(0))
+	o.load = newLoadLimiter(runtime.GOMAXPROCS(0))
 	watching, stopWatching := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
 	watcher.Go(func() { o.load.watch(watching) })
@@ -82,12 +82,12 @@ func RunAll(ctx context.Context, targets []Target, o Options) (*report.Report, e
 	if o.Servers <= 0 {
 		o.Servers = max(1, len(servers))
 	}
-	places := make(chan struct{}, o.Servers)
+	slots := make(chan struct{}, o.Servers)
 	var all sync.WaitGroup
 	for _, of := range servers {
-		places <- struct{}{}
+		slots <- struct{}{}
 		all.Go(func() {
-			defer func() { <-places }()
+			defer func() { <-slots }()
 			ts := make([]*Target, len(of))
 			for n, i := range of {
 				ts[n] = &targets[i]
@@ -214,12 +214,12 @@ func runOnce(ctx context.Context, t *Target, shared *Instance, p Probe, o Option
 	err := b.RunProbe(ctx, p.Needs, p.Claims, p.Run, max(o.Timeout, t.ProbeWithin)*time.Duration(o.barrier.Size()))
 	o.barrier.Leave()
 	found, evidence := b.Results()
-	return findings(ctx, t, p, o, found, evidence, b.Took.Seconds(), err)
+	return buildFindings(ctx, t, p, o, found, evidence, b.Took.Seconds(), err)
 }
 
-// findings converts a probe's answers and error into one finding per selected claim. A
+// buildFindings converts a probe's answers and error into one finding per selected claim. A
 // claim that was not answered because ctx ended is NotVerifiable, and not a failure.
-func findings(ctx context.Context, t *Target, p Probe, o Options, found map[boundary.Claim]bench.Finding, evidence report.Evidence, seconds float64, err error) []report.Finding {
+func buildFindings(ctx context.Context, t *Target, p Probe, o Options, found map[boundary.Claim]bench.Finding, evidence report.Evidence, seconds float64, err error) []report.Finding {
 	var fs []report.Finding
 	for _, id := range p.Claims {
 		if !o.wants(id) {
@@ -231,7 +231,7 @@ func findings(ctx context.Context, t *Target, p Probe, o Options, found map[boun
 			Declared: string(entry.Declared), Documented: string(entry.Documented), By: report.Cause(entry.By),
 			Source: entry.Sources, Note: entry.Note,
 			Basis: bench.Basis(t), Evidence: evidenceForClaim(id, evidence), Seconds: seconds}
-		judge(t, &f, c, found, err)
+		setVerdict(t, &f, c, found, err)
 		if f.Declared == "" && c.optional() && len(t.Boundary.Entries) > 0 {
 			skipUndeclared(&f)
 		}
@@ -258,12 +258,12 @@ func skipUndeclared(f *report.Finding) {
 	f.Verdict, f.Observed = report.NotVerifiable, ""
 }
 
-// undeclared is the prefix of a finding's reason if the adapter does not declare the
+// undeclaredPrefix is the prefix of a finding's reason if the adapter does not declare the
 // claim.
-const undeclared = "the adapter declares no answer; "
+const undeclaredPrefix = "the adapter declares no answer; "
 
-// judge sets f's verdict by comparing the observed answer with the declared one.
-func judge(t *Target, f *report.Finding, c Claim, found map[boundary.Claim]bench.Finding, err error) {
+// setVerdict sets f's verdict by comparing the observed answer with the declared one.
+func setVerdict(t *Target, f *report.Finding, c Claim, found map[boundary.Claim]bench.Finding, err error) {
 	a, ok := found[c.ID]
 	f.Observed, f.Reason = string(a.Observed), a.Reason
 	if ok && err != nil {
@@ -281,7 +281,7 @@ func judge(t *Target, f *report.Finding, c Claim, found map[boundary.Claim]bench
 	case f.Declared == string(boundary.NotApplicable):
 		f.Verdict, f.Reason = report.Failed, "the adapter declares the claim as not applicable, but the probe observed an answer: "+a.Reason
 	case f.Declared == "":
-		f.Verdict, f.Reason = report.Failed, undeclared+a.Reason
+		f.Verdict, f.Reason = report.Failed, undeclaredPrefix+a.Reason
 	case c.rank(boundary.Answer(f.Declared)) < 0:
 		f.Verdict, f.Reason = report.Failed, fmt.Sprintf("the adapter declares %q, which is none of %q", f.Declared, c.Answers)
 	case f.Observed == f.Declared:

@@ -52,24 +52,24 @@ type targetRun struct {
 // that only need a restart or a kill run together and share it.
 func runServer(ctx context.Context, ts []*Target, probes []Probe, o Options) []report.Target {
 	o.commits = new(sync.RWMutex)
-	courses := make([]*targetRun, len(ts))
+	runs := make([]*targetRun, len(ts))
 	var all sync.WaitGroup
 	for i, t := range ts {
-		all.Go(func() { courses[i] = startTargetRun(ctx, t, probes, o) })
+		all.Go(func() { runs[i] = startTargetRun(ctx, t, probes, o) })
 	}
 	all.Wait()
 
-	places := make(chan struct{}, o.Parallel)
+	slots := make(chan struct{}, o.Parallel)
 	var alone []func()
 	together := map[Need][]func(*bench.Barrier){}
 	for _, p := range probes {
-		for _, c := range courses {
+		for _, c := range runs {
 			switch need := p.Needs.BarrierNeed(); {
 			case c.shared == nil:
 			case !c.disturbs(p):
-				places <- struct{}{}
+				slots <- struct{}{}
 				all.Go(func() {
-					defer func() { <-places }()
+					defer func() { <-slots }()
 					defer o.load.admit(p.Needs)()
 					c.runAndRecord(ctx, p, nil)
 				})
@@ -81,19 +81,19 @@ func runServer(ctx context.Context, ts []*Target, probes []Probe, o Options) []r
 		}
 	}
 	all.Wait()
-	for _, ask := range alone {
-		ask()
+	for _, run := range alone {
+		run()
 	}
 	for _, need := range bench.BarrierNeeds {
 		m := bench.NewBarrier(len(together[need]))
-		for _, ask := range together[need] {
-			all.Go(func() { ask(m) })
+		for _, run := range together[need] {
+			all.Go(func() { run(m) })
 		}
 		all.Wait()
 	}
 
 	found := make([]report.Target, len(ts))
-	for i, c := range courses {
+	for i, c := range runs {
 		all.Go(func() { found[i] = c.finish(ctx) })
 	}
 	all.Wait()
@@ -112,7 +112,7 @@ func startTargetRun(ctx context.Context, t *Target, probes []Probe, o Options) *
 	switch {
 	case err != nil && ctx.Err() != nil:
 		for _, p := range probes {
-			c.out.Findings = append(c.out.Findings, findings(ctx, t, p, o, nil, report.Evidence{}, 0, err)...)
+			c.out.Findings = append(c.out.Findings, buildFindings(ctx, t, p, o, nil, report.Evidence{}, 0, err)...)
 		}
 		return c
 	case errors.Is(err, ErrAbsent):

@@ -103,7 +103,7 @@ func TestJudge(t *testing.T) {
 		{boundary.Sent, saw(boundary.Sent), errors.New("broke"), report.Equal},
 	} {
 		f := report.Finding{Claim: string(id), Declared: string(x.declared)}
-		judge(&target, &f, c, x.found, x.err)
+		setVerdict(&target, &f, c, x.found, x.err)
 		if f.Verdict != x.want {
 			t.Errorf("declared %q, found %+v, error %v: %s (%s), want %s", x.declared, x.found, x.err, f.Verdict, f.Reason, x.want)
 		}
@@ -423,7 +423,7 @@ func TestAFindingHasTheDeclaredCause(t *testing.T) {
 		target := Target{Boundary: boundary.Boundary{Entries: map[boundary.Claim]boundary.Entry{
 			boundary.PublishUnroutable: {Declared: boundary.Refused, Documented: boundary.Lost, By: declared},
 		}}}
-		fs := findings(t.Context(), &target, Probe{Claims: claims(boundary.PublishUnroutable)}, Options{}, nil, report.Evidence{}, 0, nil)
+		fs := buildFindings(t.Context(), &target, Probe{Claims: claims(boundary.PublishUnroutable)}, Options{}, nil, report.Evidence{}, 0, nil)
 		if fs[0].By != want {
 			t.Errorf("by %q, want %q", fs[0].By, want)
 		}

@@ -42,14 +42,14 @@ func Declared(name string, b boundary.Boundary) Guarantees {
 // Observed returns the guarantees that were observed for a target in a report. Unanswered claims
 // are left out. A claim that doesn't apply has the answer NotApplicable.
 func Observed(t *report.Target) Guarantees {
-	g := Guarantees{Name: t.Name, Of: observedOf(t), Answers: map[boundary.Claim]Guarantee{}}
+	g := Guarantees{Name: t.Name, Of: describeObserved(t), Answers: map[boundary.Claim]Guarantee{}}
 	for _, f := range t.Findings {
 		a := boundary.Answer(f.Observed)
 		if f.Verdict == report.NotApplicable {
 			a = boundary.NotApplicable
 		}
 		if a != "" {
-			g.Answers[boundary.Claim(f.Claim)] = Guarantee{a, string(f.Basis), note(t, &f)}
+			g.Answers[boundary.Claim(f.Claim)] = Guarantee{a, string(f.Basis), observedNote(t, &f)}
 		}
 	}
 	if len(g.Answers) == 0 {
@@ -58,9 +58,9 @@ func Observed(t *report.Target) Guarantees {
 	return g
 }
 
-// note returns the note for an observed answer. If the answer is as declared, the note comes
-// from the boundary. Otherwise it is the reason of the matching deviation, or "".
-func note(t *report.Target, f *report.Finding) string {
+// observedNote returns the note for an observed answer. If the answer is as declared, the note
+// comes from the boundary. Otherwise it is the reason of the matching deviation, or "".
+func observedNote(t *report.Target, f *report.Finding) string {
 	if f.Observed == f.Declared || f.Observed == "" {
 		return f.Note
 	}
@@ -72,9 +72,9 @@ func note(t *report.Target, f *report.Finding) string {
 	return ""
 }
 
-// observedOf describes the tested target: its versions, and whether its answers are
+// describeObserved describes the tested target: its versions, and whether its answers are
 // measured or modelled.
-func observedOf(t *report.Target) string {
+func describeObserved(t *report.Target) string {
 	basis := "modelled"
 	if t.Real {
 		basis = "measured"

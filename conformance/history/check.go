@@ -21,9 +21,9 @@ func Check(h History) Result {
 			byID[e.ID] = append(byID[e.ID], i)
 		}
 	}
-	for _, places := range byID {
-		c.events, c.places = c.events[:0], places
-		for _, i := range places {
+	for _, indexes := range byID {
+		c.events, c.indexes = c.events[:0], indexes
+		for _, i := range indexes {
 			c.events = append(c.events, h.Events[i])
 		}
 		c.checkID()
@@ -38,19 +38,21 @@ type checker struct {
 	result             Result
 	checked, publishes int
 	skipped            map[string]int // events with an ID and an unchecked kind, by kind
-	keys               map[string][]*keyed
+	keys               map[string][]*keyedMessage
 
-	events []Event // the events of the ID that is being checked
-	places []int   // for each element of events, its index in the history
+	events  []Event // the events of the ID that is being checked
+	indexes []int   // for each element of events, its index in the history
 }
 
-// track holds the events of one message, as indexes into checker.events.
-type track struct {
+// messageEvents holds the events of one message, as indexes into checker.events.
+type messageEvents struct {
 	message
 	publishes, receipts, deliveries, settles, outcomes, effects []int
 }
 
-func newChecker() *checker { return &checker{skipped: map[string]int{}, keys: map[string][]*keyed{}} }
+func newChecker() *checker {
+	return &checker{skipped: map[string]int{}, keys: map[string][]*keyedMessage{}}
+}
 
 // count adds an event to the totals. It reports whether the event is of a kind that the checks
 // use.
@@ -73,13 +75,13 @@ func (c *checker) count(e *Event) bool {
 
 // checkID runs the checks on c.events, which holds all events of one message ID.
 func (c *checker) checkID() {
-	var copies []*track
-	byCopy := map[string]*track{}
+	var copies []*messageEvents
+	byCopy := map[string]*messageEvents{}
 	for i := range c.events {
 		e := &c.events[i]
 		t := byCopy[e.Copy]
 		if t == nil {
-			t = &track{message: message{e.ID, e.Copy}}
+			t = &messageEvents{message: message{e.ID, e.Copy}}
 			byCopy[e.Copy], copies = t, append(copies, t)
 		}
 		switch e.Kind {
@@ -113,8 +115,8 @@ func (c *checker) checkID() {
 // such as "published" and "ack".
 var lookalike = regexp.MustCompile(`(?i)publi|receip|deliv|settl|outcom|effect|appl(y|ied)|receiv|consum(e|ed)$|produc(e|ed)$|^(pub|sen[dt]|n?ack(ed)?)$`)
 
-// resembles reports whether an unknown kind was probably meant to be a checked one.
-func resembles(kind string) bool {
+// resemblesCheckedKind reports whether an unknown kind was probably meant to be a checked one.
+func resemblesCheckedKind(kind string) bool {
 	return lookalike.MatchString(kind) || slices.ContainsFunc(checkedKinds, func(known string) bool {
 		// A typo leaves at most two letters between a common prefix and a common suffix.
 		a, b := strings.ToLower(kind), known
@@ -137,7 +139,7 @@ func (c *checker) finish(allowSkipped bool) Result {
 	for _, kind := range slices.Sorted(maps.Keys(c.skipped)) {
 		r.Skipped += c.skipped[kind]
 		r.Undecided = append(r.Undecided, fmt.Sprintf("no check reads the kind %q (events with an ID: %d)", kind, c.skipped[kind]))
-		if !allowSkipped && r.Inconclusive == "" && resembles(kind) {
+		if !allowSkipped && r.Inconclusive == "" && resemblesCheckedKind(kind) {
 			r.Inconclusive = fmt.Sprintf("events of the kind %q were skipped; rename it to one of %s, or give --allow-skipped", kind, strings.Join(checkedKinds, ", "))
 		}
 	}
@@ -155,22 +157,22 @@ func (c *checker) finish(allowSkipped bool) Result {
 }
 
 // addAnomaly records an anomaly. events are indexes into c.events.
-func (c *checker) addAnomaly(k Kind, t *track, events []int, format string, args ...any) {
-	places := make([]int, len(events))
+func (c *checker) addAnomaly(k Kind, t *messageEvents, events []int, format string, args ...any) {
+	indexes := make([]int, len(events))
 	for n, i := range events {
-		places[n] = c.places[i]
+		indexes[n] = c.indexes[i]
 	}
-	c.result.Anomalies = append(c.result.Anomalies, Anomaly{Kind: k, ID: t.id, Copy: t.copy, Events: places, Text: fmt.Sprintf(format, args...)})
+	c.result.Anomalies = append(c.result.Anomalies, Anomaly{Kind: k, ID: t.id, Copy: t.copy, Events: indexes, Text: fmt.Sprintf(format, args...)})
 }
 
-// at formats the time of an event.
-func (c *checker) at(i int) string { return fmt.Sprintf("%.3f s", c.events[i].At) }
+// formatTime formats the time of an event.
+func (c *checker) formatTime(i int) string { return fmt.Sprintf("%.3f s", c.events[i].At) }
 
-// times formats the times of the first few events.
-func (c *checker) times(events []int) string {
+// formatTimes formats the times of the first few events.
+func (c *checker) formatTimes(events []int) string {
 	var all []string
 	for _, i := range events[:min(len(events), 5)] {
-		all = append(all, c.at(i))
+		all = append(all, c.formatTime(i))
 	}
 	if len(events) > 5 {
 		all = append(all, "…")

@@ -2,7 +2,7 @@ package history
 
 // checkEffects checks that the current ID has one effect, however many copies of it were
 // sent. It does nothing if the history records no effects at all.
-func (c *checker) checkEffects(copies []*track) {
+func (c *checker) checkEffects(copies []*messageEvents) {
 	if c.result.Effects == 0 {
 		return
 	}
@@ -20,13 +20,13 @@ func (c *checker) checkEffects(copies []*track) {
 	}
 	switch t, n := copies[0], len(effects); {
 	case n > 1:
-		c.addAnomaly(EffectTwice, t, effects, "applied %d times, at %s", n, c.times(effects))
+		c.addAnomaly(EffectTwice, t, effects, "applied %d times, at %s", n, c.formatTimes(effects))
 	case n == 0 && acked >= 0 && c.drained:
-		c.addAnomaly(EffectMissing, t, []int{acked}, "acked at %s, and no effect", c.at(acked))
+		c.addAnomaly(EffectMissing, t, []int{acked}, "acked at %s, and no effect", c.formatTime(acked))
 	case n == 1 && acked >= 0 && acked < effects[0]:
-		c.addAnomaly(AckBeforeEffect, t, []int{acked, effects[0]}, "acked at %s, its effect at %s", c.at(acked), c.at(effects[0]))
+		c.addAnomaly(AckBeforeEffect, t, []int{acked, effects[0]}, "acked at %s, its effect at %s", c.formatTime(acked), c.formatTime(effects[0]))
 	}
 	if len(effects) > 0 && deliveries == 0 && c.result.Deliveries > 0 {
-		c.addAnomaly(EffectUnasked, copies[0], effects[:1], "applied at %s", c.at(effects[0]))
+		c.addAnomaly(EffectUnasked, copies[0], effects[:1], "applied at %s", c.formatTime(effects[0]))
 	}
 }

@@ -85,8 +85,8 @@ type Event struct {
 	State string `json:"state,omitempty"`
 }
 
-// promised reports whether a receipt's verdict confirms that the broker has the message.
-func (e *Event) promised() bool {
+// confirmsStorage reports whether a receipt's verdict confirms that the broker has the message.
+func (e *Event) confirmsStorage() bool {
 	return e.Verdict == "Stored" || e.Verdict == "Duplicate" || e.Verdict == "Accepted"
 }
 

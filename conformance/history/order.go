@@ -6,9 +6,9 @@ import (
 	"sort"
 )
 
-// keyed holds what the order check needs to know about a stored message that has an ordering
+// keyedMessage holds what the order check needs to know about a stored message that has an ordering
 // key. The int fields are indexes of events in the history.
-type keyed struct {
+type keyedMessage struct {
 	message
 	holder      string // the producer, if the message took a single attempt
 	published   int    // the first publish attempt
@@ -20,18 +20,18 @@ type keyed struct {
 
 // saveForOrder saves a message for the order check. It skips a message that no receipt
 // confirms, because its position in the order is uncertain.
-func (c *checker) saveForOrder(t *track) {
-	stored := slices.IndexFunc(t.receipts, func(i int) bool { return c.events[i].promised() })
+func (c *checker) saveForOrder(t *messageEvents) {
+	stored := slices.IndexFunc(t.receipts, func(i int) bool { return c.events[i].confirmsStorage() })
 	if len(t.publishes) == 0 || stored < 0 || c.events[t.publishes[0]].Key == "" {
 		return
 	}
 	first := &c.events[t.publishes[0]]
-	m := &keyed{message: t.message, published: c.places[t.publishes[0]], stored: c.places[t.receipts[stored]], delivered: -1}
+	m := &keyedMessage{message: t.message, published: c.indexes[t.publishes[0]], stored: c.indexes[t.receipts[stored]], delivered: -1}
 	if len(t.publishes) == 1 {
 		m.holder = first.Holder
 	}
 	if len(t.deliveries) > 0 {
-		m.delivered, m.deliveredAt = c.places[t.deliveries[0]], c.events[t.deliveries[0]].At
+		m.delivered, m.deliveredAt = c.indexes[t.deliveries[0]], c.events[t.deliveries[0]].At
 	}
 	c.keys[first.Key] = append(c.keys[first.Key], m)
 }
@@ -44,16 +44,16 @@ func (c *checker) checkOrder() {
 		if len(ms) < 2 {
 			continue
 		}
-		slices.SortFunc(ms, func(a, b *keyed) int { return a.published - b.published })
-		c.checkOrderBy(ms, func(m *keyed) int { return m.stored })
-		producers := map[string][]*keyed{}
+		slices.SortFunc(ms, func(a, b *keyedMessage) int { return a.published - b.published })
+		c.checkOrderBy(ms, func(m *keyedMessage) int { return m.stored })
+		producers := map[string][]*keyedMessage{}
 		for _, m := range ms {
 			if m.holder != "" {
 				producers[m.holder] = append(producers[m.holder], m)
 			}
 		}
 		for _, ms := range producers {
-			c.checkOrderBy(ms, func(m *keyed) int { return m.published })
+			c.checkOrderBy(ms, func(m *keyedMessage) int { return m.published })
 		}
 	}
 }
@@ -61,8 +61,8 @@ func (c *checker) checkOrder() {
 // checkOrderBy reports each message m in ms that was overtaken by a later message. A message is
 // later than m if its first publish attempt comes after the event with index end(m). ms must be
 // sorted by first attempt.
-func (c *checker) checkOrderBy(ms []*keyed, end func(*keyed) int) {
-	earliest := make([]*keyed, len(ms)+1) // the first of ms[i:] to be delivered
+func (c *checker) checkOrderBy(ms []*keyedMessage, end func(*keyedMessage) int) {
+	earliest := make([]*keyedMessage, len(ms)+1) // the first of ms[i:] to be delivered
 	for i, m := range slices.Backward(ms) {
 		if earliest[i] = earliest[i+1]; m.delivered >= 0 && (earliest[i] == nil || m.delivered < earliest[i].delivered) {
 			earliest[i] = m

@@ -2,12 +2,12 @@ package history
 
 // checkLoss checks that a confirmed message is delivered, and that a delivered message was
 // published and not refused.
-func (c *checker) checkLoss(t *track) {
-	promise, refused := -1, 0
+func (c *checker) checkLoss(t *messageEvents) {
+	confirmation, refused := -1, 0
 	for _, i := range t.receipts {
 		switch e := &c.events[i]; {
-		case e.promised() && promise < 0:
-			promise = i
+		case e.confirmsStorage() && confirmation < 0:
+			confirmation = i
 		case e.Verdict == "Refused":
 			refused++
 		}
@@ -15,28 +15,28 @@ func (c *checker) checkLoss(t *track) {
 	if len(t.publishes) > 0 {
 		c.result.Messages++
 	}
-	came := len(t.deliveries) > 0
+	delivered := len(t.deliveries) > 0
 	switch {
-	case promise >= 0:
-		if c.result.Promised++; !came && c.drained {
-			c.addAnomaly(Lost, t, []int{promise}, "%s at %s, and never delivered", c.events[promise].Verdict, c.at(promise))
+	case confirmation >= 0:
+		if c.result.Promised++; !delivered && c.drained {
+			c.addAnomaly(Lost, t, []int{confirmation}, "%s at %s, and never delivered", c.events[confirmation].Verdict, c.formatTime(confirmation))
 		}
 	case refused < len(t.receipts):
-		if c.result.Unknown++; came {
+		if c.result.Unknown++; delivered {
 			c.result.Recovered++
 		}
-	case came && refused > 0 && refused == len(t.publishes):
+	case delivered && refused > 0 && refused == len(t.publishes):
 		// Every attempt has a receipt, and every receipt is Refused.
-		c.addAnomaly(RefusedCame, t, append(t.receipts[:1:1], t.deliveries[0]), "refused %d times, and delivered at %s", refused, c.at(t.deliveries[0]))
+		c.addAnomaly(RefusedCame, t, append(t.receipts[:1:1], t.deliveries[0]), "refused %d times, and delivered at %s", refused, c.formatTime(t.deliveries[0]))
 	}
-	if came && len(t.publishes) == 0 && c.publishes > 0 {
-		c.addAnomaly(Unexpected, t, t.deliveries[:1], "delivered at %s", c.at(t.deliveries[0]))
+	if delivered && len(t.publishes) == 0 && c.publishes > 0 {
+		c.addAnomaly(Unexpected, t, t.deliveries[:1], "delivered at %s", c.formatTime(t.deliveries[0]))
 	}
 }
 
 // checkDuplicates reports a message that was stored twice, or that was redelivered although no
 // consumer had released it.
-func (c *checker) checkDuplicates(t *track) {
+func (c *checker) checkDuplicates(t *messageEvents) {
 	positions := map[string]int{}
 	for _, i := range t.deliveries {
 		p := c.events[i].Position
@@ -51,15 +51,15 @@ func (c *checker) checkDuplicates(t *track) {
 				where = append(where, i)
 			}
 		}
-		c.addAnomaly(StoredTwice, t, where, "delivered from %d positions, at %s", len(positions), c.times(where))
+		c.addAnomaly(StoredTwice, t, where, "delivered from %d positions, at %s", len(positions), c.formatTimes(where))
 	}
 	// A redelivery is expected after a nack or after a settle that failed with LeaseLost. It is
 	// also expected after a crash or an expired lease, which the history may not record. So a
 	// delivery whose attempt number is above 1 is never reported.
-	given := 0
+	releases := 0
 	for _, i := range t.outcomes {
 		if e := &c.events[i]; e.Action == "Nack" || e.State == "LeaseLost" {
-			given++
+			releases++
 		}
 	}
 	var again []int
@@ -68,14 +68,14 @@ func (c *checker) checkDuplicates(t *track) {
 			again = append(again, i)
 		}
 	}
-	if len(again) > given {
-		c.addAnomaly(Doubled, t, append(t.deliveries[:1:1], again...), "delivered at %s, released %d times", c.times(t.deliveries), given)
+	if len(again) > releases {
+		c.addAnomaly(Doubled, t, append(t.deliveries[:1:1], again...), "delivered at %s, released %d times", c.formatTimes(t.deliveries), releases)
 	}
 }
 
 // checkFirstReceipt reports a message whose first publish attempt got the verdict Duplicate,
 // although the broker can't have had an earlier copy.
-func (c *checker) checkFirstReceipt(t *track) {
+func (c *checker) checkFirstReceipt(t *messageEvents) {
 	for _, i := range t.receipts {
 		if c.events[i].Verdict != "Duplicate" {
 			continue
@@ -87,7 +87,7 @@ func (c *checker) checkFirstReceipt(t *track) {
 			}
 		}
 		if before == 1 {
-			c.addAnomaly(NoFirst, t, append(t.publishes[:1:1], i), "the first attempt's receipt says Duplicate at %s", c.at(i))
+			c.addAnomaly(NoFirst, t, append(t.publishes[:1:1], i), "the first attempt's receipt says Duplicate at %s", c.formatTime(i))
 		}
 		break // only the first Duplicate receipt can lack an earlier copy
 	}

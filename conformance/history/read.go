@@ -53,7 +53,7 @@ func Read(r io.Reader, drained bool) (History, error) {
 	}
 	limited := &io.LimitedReader{R: text, N: MaxBytes + 1}
 	h, d := History{Schema: Schema}, decoder{Options: Options{Drained: drained}}
-	err = d.each(limited, func(e *Event) error {
+	err = d.forEachEvent(limited, func(e *Event) error {
 		h.Events = append(h.Events, *e)
 		return nil
 	})
@@ -84,8 +84,8 @@ type decoder struct {
 	unit   string     // the unit of the times, if they are numbers
 }
 
-// each calls use for every event, after validating it.
-func (d *decoder) each(r io.Reader, use func(*Event) error) error {
+// forEachEvent calls use for every event, after validating it.
+func (d *decoder) forEachEvent(r io.Reader, use func(*Event) error) error {
 	d.times = input.Times{Unit: d.TimeUnit, DateOrder: d.DateOrder, Zone: d.Zone}
 	if err := d.times.Check(); err != nil {
 		return fmt.Errorf("history: %w", err)
@@ -108,7 +108,7 @@ func (d *decoder) each(r io.Reader, use func(*Event) error) error {
 		if err == io.EOF && n == 0 && !wrapped {
 			return fmt.Errorf("%w: there are no events", ErrFormat)
 		} else if err == io.EOF {
-			return d.envelope(in.Envelope)
+			return d.decodeEnvelope(in.Envelope)
 		} else if err != nil {
 			return formatError(err)
 		}
@@ -116,15 +116,15 @@ func (d *decoder) each(r io.Reader, use func(*Event) error) error {
 			if o.Get("targets") != nil && o.Get("kind") == nil {
 				return fmt.Errorf("%w: it is a report from verify; choose one of its histories with --finding TARGET/CLAIM", ErrFormat)
 			}
-			if err := d.envelope(in.Envelope); err != nil {
+			if err := d.decodeEnvelope(in.Envelope); err != nil {
 				return err
 			}
 		}
 		if d.ExtraFields && o.Get("kind") == nil && o.Get("id") == nil {
 			continue
 		}
-		if err = d.event(o, &e); err == nil {
-			err = e.valid(n, last)
+		if err = d.decodeEvent(o, &e); err == nil {
+			err = e.validate(n, last)
 		}
 		if err != nil {
 			return formatError(&input.Error{Line: in.Line(), Err: err})
@@ -136,8 +136,8 @@ func (d *decoder) each(r io.Reader, use func(*Event) error) error {
 	}
 }
 
-// envelope reads the fields of a History other than its events.
-func (d *decoder) envelope(o input.Object) error {
+// decodeEnvelope reads the fields of a History other than its events.
+func (d *decoder) decodeEnvelope(o input.Object) error {
 	for _, m := range o {
 		var err error
 		switch name, value := strings.ToLower(m.Name), strings.Trim(string(m.Value), `"`); {
@@ -166,7 +166,7 @@ func unknownField(name string) error {
 	return fmt.Errorf("unknown field %s; correct it, or give --extra-fields to ignore such fields", input.Quote(name))
 }
 
-func (d *decoder) event(o input.Object, e *Event) error {
+func (d *decoder) decodeEvent(o input.Object, e *Event) error {
 	*e = Event{}
 	var at, asked, attempt, actor string
 	for _, m := range o {
@@ -233,10 +233,10 @@ func (d *decoder) event(o input.Object, e *Event) error {
 		return errors.New(`the event has no field "at"`)
 	}
 	var err error
-	if e.At, err = d.seconds(at); err != nil {
+	if e.At, err = d.parseSeconds(at); err != nil {
 		return fmt.Errorf(`field "at": %w`, err)
 	}
-	if e.Asked, err = d.seconds(asked); err != nil {
+	if e.Asked, err = d.parseSeconds(asked); err != nil {
 		return fmt.Errorf(`field "asked": %w`, err)
 	}
 	if e.Asked == 0 && asked != "" && d.origin != nil {
@@ -245,9 +245,9 @@ func (d *decoder) event(o input.Object, e *Event) error {
 	return nil
 }
 
-// seconds parses a number or a date, and returns it in seconds. For a date, that is the time
+// parseSeconds parses a number or a date, and returns it in seconds. For a date, that is the time
 // since the first event.
-func (d *decoder) seconds(s string) (float64, error) {
+func (d *decoder) parseSeconds(s string) (float64, error) {
 	n, numeric := input.Number(s)
 	switch {
 	case s == "" || numeric && n == 0:
@@ -300,7 +300,7 @@ func (h *History) Valid() error {
 	}
 	last := 0.0
 	for i := range h.Events {
-		if err := h.Events[i].valid(i, last); err != nil {
+		if err := h.Events[i].validate(i, last); err != nil {
 			return err
 		}
 		last = h.Events[i].At
@@ -308,8 +308,8 @@ func (h *History) Valid() error {
 	return nil
 }
 
-// valid checks the event with index i, which follows an event at time last.
-func (e *Event) valid(i int, last float64) error {
+// validate checks the event with index i, which follows an event at time last.
+func (e *Event) validate(i int, last float64) error {
 	bad := func(format string, args ...any) error {
 		return fmt.Errorf("event %d (%.40s of %s): %s", i+1, e.Kind, input.Quote(e.ID), fmt.Sprintf(format, args...))
 	}

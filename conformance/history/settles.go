@@ -1,9 +1,9 @@
 package history
 
-// overlap is a grace period, in seconds, after an ack is confirmed. If a receive call was
+// ackGraceSeconds is a grace period, in seconds, after an ack is confirmed. If a receive call was
 // already waiting, a delivery within this period may have left the broker before the ack
 // arrived. It is not reported as a redelivery.
-const overlap = 1.0
+const ackGraceSeconds = 1.0
 
 // sameCopy reports whether two events may concern the same stored copy of a message.
 func sameCopy(a, b *Event) bool {
@@ -18,7 +18,7 @@ func (c *checker) isAckOutcome(i int, state string) bool {
 }
 
 // checkConfirmedAck checks that a message is not redelivered after a confirmed ack.
-func (c *checker) checkConfirmedAck(t *track) {
+func (c *checker) checkConfirmedAck(t *messageEvents) {
 	for _, i := range t.outcomes {
 		if !c.isAckOutcome(i, "Confirmed") {
 			continue
@@ -28,12 +28,12 @@ func (c *checker) checkConfirmedAck(t *track) {
 			e := &c.events[d]
 			asked := e.Asked
 			if asked == 0 {
-				asked = e.At - overlap // the start of the receive call was not recorded
+				asked = e.At - ackGraceSeconds // the start of the receive call was not recorded
 			}
-			if d < i || !sameCopy(out, e) || asked < out.At && e.At < out.At+overlap || c.maybeSecondCopy(t, out, e) {
+			if d < i || !sameCopy(out, e) || asked < out.At && e.At < out.At+ackGraceSeconds || c.maybeSecondCopy(t, out, e) {
 				continue
 			}
-			c.addAnomaly(ConfirmedAgain, t, []int{i, d}, "confirmed at %s, delivered at %s", c.at(i), c.at(d))
+			c.addAnomaly(ConfirmedAgain, t, []int{i, d}, "confirmed at %s, delivered at %s", c.formatTime(i), c.formatTime(d))
 			return
 		}
 	}
@@ -43,13 +43,13 @@ func (c *checker) checkConfirmedAck(t *track) {
 // of the message whose ack has the outcome out. That requires all of the following: one of the
 // two events has no position, e is a first attempt, and the message was published more than
 // once.
-func (c *checker) maybeSecondCopy(t *track, out, e *Event) bool {
+func (c *checker) maybeSecondCopy(t *messageEvents, out, e *Event) bool {
 	return (out.Position == "" || e.Position == "") && e.Attempt == 1 && len(t.publishes) > 1
 }
 
 // checkLateAck checks that a message whose ack failed with LeaseLost is redelivered,
 // unless another ack of it was confirmed.
-func (c *checker) checkLateAck(t *track) {
+func (c *checker) checkLateAck(t *messageEvents) {
 	if !c.drained {
 		return
 	}
@@ -69,7 +69,7 @@ func (c *checker) checkLateAck(t *track) {
 			explained = explained || o != i && c.isAckOutcome(o, "Confirmed") && sameCopy(lost, e)
 		}
 		if !explained {
-			c.addAnomaly(LeaseLostGone, t, []int{i}, "LeaseLost at %s to %s, and never delivered again", c.at(i), holderName(lost.Holder))
+			c.addAnomaly(LeaseLostGone, t, []int{i}, "LeaseLost at %s to %s, and never delivered again", c.formatTime(i), holderName(lost.Holder))
 			return
 		}
 	}
@@ -77,7 +77,7 @@ func (c *checker) checkLateAck(t *track) {
 
 // checkStaleAck checks that the broker does not confirm a consumer's ack while another
 // consumer holds the message.
-func (c *checker) checkStaleAck(t *track) {
+func (c *checker) checkStaleAck(t *messageEvents) {
 	for _, i := range t.outcomes {
 		out := &c.events[i]
 		if !c.isAckOutcome(i, "Confirmed") || out.Holder == "" {
@@ -101,7 +101,7 @@ func (c *checker) checkStaleAck(t *track) {
 		for _, d := range t.deliveries {
 			e := &c.events[d]
 			if d > own && d < begun && e.Holder != out.Holder && e.Holder != "" && e.Attempt != 1 && sameCopy(out, e) && !c.settledBefore(t, e, d, begun) {
-				c.addAnomaly(StaleTook, t, []int{own, d, i}, "redelivered to %s at %s, but the ack of %s was confirmed at %s", holderName(e.Holder), c.at(d), holderName(out.Holder), c.at(i))
+				c.addAnomaly(StaleTook, t, []int{own, d, i}, "redelivered to %s at %s, but the ack of %s was confirmed at %s", holderName(e.Holder), c.formatTime(d), holderName(out.Holder), c.formatTime(i))
 				return
 			}
 		}
@@ -110,7 +110,7 @@ func (c *checker) checkStaleAck(t *track) {
 
 // settledBefore reports whether the consumer of delivery e, whose index is d, settled the
 // message between that delivery and the event with index end. An Extend doesn't count.
-func (c *checker) settledBefore(t *track, e *Event, d, end int) bool {
+func (c *checker) settledBefore(t *messageEvents, e *Event, d, end int) bool {
 	for _, s := range t.settles {
 		if x := &c.events[s]; s > d && s < end && x.Holder == e.Holder && x.Action != "Extend" {
 			return true

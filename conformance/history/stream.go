@@ -19,7 +19,7 @@ func checkReader(r io.Reader, o Options, buffer int) (_ Result, err error) {
 	s := &spool{limit: buffer, last: map[string]span{}}
 	defer func() { err = errors.Join(err, s.close()) }()
 	c, d, n := newChecker(), decoder{Options: o}, 0
-	err = d.each(r, func(e *Event) error {
+	err = d.forEachEvent(r, func(e *Event) error {
 		if n++; !c.count(e) {
 			return nil
 		}
@@ -30,7 +30,7 @@ func checkReader(r io.Reader, o Options, buffer int) (_ Result, err error) {
 	}
 	c.drained, c.result.Notes = d.Drained, d.notes()
 	for id := range s.last {
-		if c.events, c.places, err = s.load(id, c.events[:0], c.places[:0]); err != nil {
+		if c.events, c.indexes, err = s.load(id, c.events[:0], c.indexes[:0]); err != nil {
 			return Result{}, err
 		}
 		c.checkID()
@@ -88,7 +88,7 @@ func (s *spool) add(e *Event, place int) error {
 }
 
 // load appends the events of an ID and their indexes in the history, in order.
-func (s *spool) load(id string, events []Event, places []int) ([]Event, []int, error) {
+func (s *spool) load(id string, events []Event, indexes []int) ([]Event, []int, error) {
 	var buf []byte
 	for at := s.last[id]; at.size > 0; {
 		var record []byte
@@ -107,7 +107,7 @@ func (s *spool) load(id string, events []Event, places []int) ([]Event, []int, e
 			return n
 		}
 		at = span{int64(next()), int64(next())}
-		places = append(places, int(next()))
+		indexes = append(indexes, int(next()))
 		e := Event{ID: id, Attempt: int(next()), At: math.Float64frombits(next()), Asked: math.Float64frombits(next())}
 		for _, text := range e.texts() {
 			n := next()
@@ -116,8 +116,8 @@ func (s *spool) load(id string, events []Event, places []int) ([]Event, []int, e
 		events = append(events, e)
 	}
 	slices.Reverse(events)
-	slices.Reverse(places)
-	return events, places, nil
+	slices.Reverse(indexes)
+	return events, indexes, nil
 }
 
 func (s *spool) close() error {

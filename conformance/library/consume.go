@@ -22,21 +22,21 @@ const (
 )
 
 var consumeClaims = []claim{
-	{"consume.failure", "The handler fails once.", consuming(handlerReturns(errHandler, 0))},
-	{"consume.slow-success", "The handler takes 40 s, which is longer than the lease, and succeeds.", consuming(handlerReturns(nil, slowHandlerTime))},
-	{"consume.slow-failure", "The handler takes 40 s, and fails.", consuming(handlerReturns(errHandler, slowHandlerTime))},
-	{"consume.shutdown-success", "A handler succeeds 3 s after a graceful shutdown has begun.", consuming(shutDownInHandler(nil))},
-	{"consume.shutdown-failure", "A handler fails 3 s after a graceful shutdown has begun.", consuming(shutDownInHandler(errHandler))},
-	{"consume.crash", "The consumer crashes during a handler, after later messages had time to finish.", consuming(crashInHandler)},
-	{"consume.lost-ack", "The connection breaks before the broker gets an ack.", consuming(loseAck)},
-	{"consume.restart", "An idle consumer shuts down, messages are published, and it starts again.", consuming(restartWhenIdle)},
-	{"consume.first-start", "Messages are published before the consumer starts for the first time.", startLate},
+	{"consume.failure", "The handler fails once.", withConsumer(handlerReturns(errHandler, 0))},
+	{"consume.slow-success", "The handler takes 40 s, which is longer than the lease, and succeeds.", withConsumer(handlerReturns(nil, slowHandlerTime))},
+	{"consume.slow-failure", "The handler takes 40 s, and fails.", withConsumer(handlerReturns(errHandler, slowHandlerTime))},
+	{"consume.shutdown-success", "A handler succeeds 3 s after a graceful shutdown has begun.", withConsumer(shutDownInHandler(nil))},
+	{"consume.shutdown-failure", "A handler fails 3 s after a graceful shutdown has begun.", withConsumer(shutDownInHandler(errHandler))},
+	{"consume.crash", "The consumer crashes during a handler, after later messages had time to finish.", withConsumer(crashInHandler)},
+	{"consume.lost-ack", "The connection breaks before the broker gets an ack.", withConsumer(loseAck)},
+	{"consume.restart", "An idle consumer shuts down, messages are published, and it starts again.", withConsumer(restartWhenIdle)},
+	{"consume.first-start", "Messages are published before the consumer starts for the first time.", publishBeforeFirstStart},
 }
 
-// consuming returns an experiment that starts a consumer and then runs scenario with it. It
+// withConsumer returns an experiment that starts a consumer and then runs scenario with it. It
 // first checks that the consumer handles and acks messages without any fault, and waits until it
 // is idle.
-func consuming(scenario func(context.Context, *consumer) (finding, error)) func(context.Context, *experiment) (finding, error) {
+func withConsumer(scenario func(context.Context, *consumer) (finding, error)) func(context.Context, *experiment) (finding, error) {
 	return func(ctx context.Context, x *experiment) (finding, error) {
 		c := &consumer{x: x, producer: &producer{x: x}}
 		defer c.close(ctx)
@@ -187,18 +187,18 @@ func restartWhenIdle(ctx context.Context, c *consumer) (finding, error) {
 	if err := c.stop(ctx); err != nil {
 		return finding{}, err
 	}
-	return c.startAfter(ctx, meanwhile, before...)
+	return c.publishThenStart(ctx, meanwhile, before...)
 }
 
-func startLate(ctx context.Context, x *experiment) (finding, error) {
+func publishBeforeFirstStart(ctx context.Context, x *experiment) (finding, error) {
 	c := &consumer{x: x, producer: &producer{x: x}}
 	defer c.close(ctx)
-	return c.startAfter(ctx, x.newIDs(3))
+	return c.publishThenStart(ctx, x.newIDs(3))
 }
 
-// startAfter publishes ids and then starts the consumer. The finding covers those messages and
-// the ones in earlier, which were published before.
-func (c *consumer) startAfter(ctx context.Context, ids []string, earlier ...string) (finding, error) {
+// publishThenStart publishes ids and then starts the consumer. The finding covers those messages
+// and the ones in earlier, which were published before.
+func (c *consumer) publishThenStart(ctx context.Context, ids []string, earlier ...string) (finding, error) {
 	if err := c.producer.publish(ctx, ids...); err != nil {
 		return finding{}, err
 	}

@@ -15,10 +15,10 @@ import (
 	"github.com/onceline/onceline/internal/sleep"
 )
 
-// markerInterval is how long awaitIdle waits for a sentinel message before it publishes another
+// sentinelInterval is how long awaitIdle waits for a sentinel message before it publishes another
 // one. A consumer that starts at the end of a log misses the sentinels that were published
 // before it started.
-const markerInterval = 5 * time.Second
+const sentinelInterval = 5 * time.Second
 
 var errHandler = errors.New("the handler failed, as the experiment requires")
 
@@ -178,18 +178,18 @@ func (c *consumer) awaitIdle(ctx context.Context, within time.Duration) error {
 	waiting, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	for range 2 {
-		var markers []string
+		var sentinels []string
 		var last time.Time
 		err := await(waiting, "the handler gets a new message", func() (bool, error) {
 			handled := c.handled()
-			if slices.ContainsFunc(markers, func(id string) bool { return handled[id] > 0 }) {
+			if slices.ContainsFunc(sentinels, func(id string) bool { return handled[id] > 0 }) {
 				return true, nil
 			}
-			if time.Since(last) < markerInterval {
+			if time.Since(last) < sentinelInterval {
 				return false, nil
 			}
 			id := c.x.newID()
-			markers, last = append(markers, id), time.Now()
+			sentinels, last = append(sentinels, id), time.Now()
 			return false, c.producer.publish(ctx, id)
 		})
 		if err != nil {
@@ -212,5 +212,5 @@ func (c *consumer) judgeHandled(ctx context.Context, ids ...string) (finding, er
 	if err := c.drain(ctx); err != nil {
 		return finding{}, err
 	}
-	return judge(ids, c.handled(), "handled"), nil
+	return judgeCounts(ids, c.handled(), "handled"), nil
 }

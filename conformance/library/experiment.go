@@ -225,9 +225,9 @@ func (x *experiment) requireHit(i *localstack.Injection, f finding) finding {
 	return f
 }
 
-// judge returns MayLose if one of ids has a count of zero, MayDuplicate if one has a count above
-// one, and otherwise Safe. verb is "stored" or "handled", for the reason text.
-func judge(ids []string, counts map[string]int, verb string) finding {
+// judgeCounts returns MayLose if one of ids has a count of zero, MayDuplicate if one has a count
+// above one, and otherwise Safe. verb is "stored" or "handled", for the reason text.
+func judgeCounts(ids []string, counts map[string]int, verb string) finding {
 	var lost, duplicated int
 	for _, id := range ids {
 		if counts[id] == 0 {
@@ -236,7 +236,7 @@ func judge(ids []string, counts map[string]int, verb string) finding {
 			duplicated++
 		}
 	}
-	total := bench.Amount(len(ids), "published message", "published messages")
+	total := bench.FormatCount(len(ids), "published message", "published messages")
 	switch {
 	case lost > 0:
 		return finding{MayLose, fmt.Sprintf("%d of %s never %s", lost, total, verb)}

@@ -17,15 +17,15 @@ import (
 
 var publishClaims = []claim{
 	{"publish.lost-request", "The connection breaks before the broker gets a publish.",
-		publishing(underFault(localstack.Fault{Kind: localstack.LoseRequest, Cut: true}))},
+		withProducer(underFault(localstack.Fault{Kind: localstack.LoseRequest, Cut: true}))},
 	{"publish.lost-response", "The broker stores a message, and the connection breaks before its response arrives.",
-		publishing(underFault(localstack.Fault{Kind: localstack.LoseResponse, Cut: true}))},
+		withProducer(underFault(localstack.Fault{Kind: localstack.LoseResponse, Cut: true}))},
 	{"publish.refused", "The broker refuses a publish with a temporary error.",
-		publishing(underFault(localstack.Fault{Kind: localstack.Error}))},
-	{"publish.repeat", "The producer restarts and publishes the same ID again.", publishing(repeatAfterRestart)},
-	{"publish.close", "The producer closes the library right after its last publish.", publishing(closeAtOnce)},
-	{"publish.broker-crash", "The broker is killed right after a publish, and restarts.", publishing(crashBroker)},
-	{"publish.no-subscription", "The subscription is missing during a publish, and is created afterwards.", publishing(withoutSubscription)},
+		withProducer(underFault(localstack.Fault{Kind: localstack.Error}))},
+	{"publish.repeat", "The producer restarts and publishes the same ID again.", withProducer(repeatAfterRestart)},
+	{"publish.close", "The producer closes the library right after its last publish.", withProducer(closeAfterPublish)},
+	{"publish.broker-crash", "The broker is killed right after a publish, and restarts.", withProducer(crashBroker)},
+	{"publish.no-subscription", "The subscription is missing during a publish, and is created afterwards.", withProducer(withoutSubscription)},
 }
 
 // publishPatience is how long the application tries to publish a message. On a busy machine,
@@ -84,10 +84,10 @@ func (p *producer) close() {
 	}
 }
 
-// publishing returns an experiment that runs scenario with a connected producer. It first
+// withProducer returns an experiment that runs scenario with a connected producer. It first
 // publishes a message without any fault and reads it back. If that fails, the client doesn't
 // work at all, and the claim is Untested.
-func publishing(scenario func(context.Context, *producer) (finding, error)) func(context.Context, *experiment) (finding, error) {
+func withProducer(scenario func(context.Context, *producer) (finding, error)) func(context.Context, *experiment) (finding, error) {
 	return func(ctx context.Context, x *experiment) (finding, error) {
 		p := &producer{x: x}
 		defer p.close()
@@ -143,7 +143,7 @@ func (x *experiment) readBack(ctx context.Context, ids ...string) (map[string]in
 func (p *producer) judgeStored(ctx context.Context, ids ...string) (finding, error) {
 	p.close()
 	copies, err := p.x.readBack(ctx, ids...)
-	return judge(ids, copies, "stored"), err
+	return judgeCounts(ids, copies, "stored"), err
 }
 
 func underFault(fault localstack.Fault) func(context.Context, *producer) (finding, error) {
@@ -175,7 +175,7 @@ func repeatAfterRestart(ctx context.Context, p *producer) (finding, error) {
 	return p.judgeStored(ctx, id)
 }
 
-func closeAtOnce(ctx context.Context, p *producer) (finding, error) {
+func closeAfterPublish(ctx context.Context, p *producer) (finding, error) {
 	ids := p.x.newIDs(10)
 	if err := p.publish(ctx, ids...); err != nil {
 		return finding{}, err

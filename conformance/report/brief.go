@@ -21,12 +21,12 @@ func Brief(w io.Writer, r *Report, opts MatrixOptions) error {
 	}
 	summary := section(func() { m.headedCoverage() })
 	problems := section(m.problems)
-	totals := section(m.foot)
+	totals := section(m.totals)
 
 	const problemLines = 5 // lines reserved for problems, however long the summary is
 	room := BriefLines - len(totals) - 2
-	summary = m.cut(summary, room-min(len(problems), problemLines))
-	problems = m.cut(problems, room-len(summary))
+	summary = m.truncateLines(summary, room-min(len(problems), problemLines))
+	problems = m.truncateLines(problems, room-len(summary))
 	var parts []string
 	for _, lines := range [][]string{summary, problems, totals} {
 		if len(lines) > 0 {
@@ -45,8 +45,8 @@ func (m *matrix) headedCoverage() {
 	}
 }
 
-// cut shortens lines to n. The last line then reports how many were left out.
-func (m *matrix) cut(lines []string, n int) []string {
+// truncateLines shortens lines to n. The last line then reports how many were left out.
+func (m *matrix) truncateLines(lines []string, n int) []string {
 	if len(lines) <= n {
 		return lines
 	}
@@ -65,9 +65,9 @@ func (m *matrix) problems() {
 			m.paragraph(verdictStyle[Failed], clip(fmt.Sprintf("%s %s not reached: %s", Failed.Symbol(), t.Name, t.Error), 3*m.width))
 		}
 	}
-	for _, f := range m.pick(Verdict.Fails) {
+	for _, f := range m.findingsWith(Verdict.Fails) {
 		if f.Verdict.Class() == Differs {
-			add(f.Verdict, "%s %s: %s, declared %s", f.target.Name, f.Claim, answer(f.Observed), answer(f.Declared))
+			add(f.Verdict, "%s %s: %s, declared %s", f.target.Name, f.Claim, orDash(f.Observed), orDash(f.Declared))
 		} else {
 			add(f.Verdict, "%s %s: %s", f.target.Name, f.Claim, f.Reason)
 		}

@@ -16,8 +16,8 @@ type Claim struct {
 	Meaning string `json:"meaning"`
 }
 
-func (c Claim) mapped(f func(string) string) Claim {
-	return Claim{f(c.Claim), c.Hop, f(c.Question), each(c.Answers, f), f(c.Meaning)}
+func (c Claim) mapStrings(f func(string) string) Claim {
+	return Claim{f(c.Claim), c.Hop, f(c.Question), mapSlice(c.Answers, f), f(c.Meaning)}
 }
 
 // Fact is a vendor behaviour that a [Finding] cites by ID. The report includes its text
@@ -40,6 +40,6 @@ type Fact struct {
 	Links []string `json:"links"`
 }
 
-func (c Fact) mapped(f func(string) string) Fact {
-	return Fact{f(c.ID), f(c.Text), f(c.Numbers), f(c.Source), f(c.Confidence), each(c.Links, f)}
+func (c Fact) mapStrings(f func(string) string) Fact {
+	return Fact{f(c.ID), f(c.Text), f(c.Numbers), f(c.Source), f(c.Confidence), mapSlice(c.Links, f)}
 }

@@ -107,17 +107,17 @@ func (r *Report) coverage() []Coverage {
 		switch at := slices.IndexFunc(rows, func(o Coverage) bool { return o.Mode == c.Mode }); {
 		case at < 0:
 			rows, from = append(rows, c), append(from, t)
-		case t.represents(&c, from[at], &rows[at]):
+		case t.isPreferredTo(&c, from[at], &rows[at]):
 			rows[at], from[at] = c, t
 		}
 	}
 	return rows
 }
 
-// represents reports whether the summary should use t, whose coverage is c, instead of other,
+// isPreferredTo reports whether the summary should use t, whose coverage is c, instead of other,
 // whose coverage is oc. In order, it prefers a target that has any answers, a real server, a
 // cloud service, more answers, the embedded target, and a newer release.
-func (t *Target) represents(c *Coverage, other *Target, oc *Coverage) bool {
+func (t *Target) isPreferredTo(c *Coverage, other *Target, oc *Coverage) bool {
 	for _, prefer := range [][2]bool{
 		{c.tested() > 0, oc.tested() > 0},
 		{t.Real, other.Real},

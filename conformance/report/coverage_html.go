@@ -86,7 +86,7 @@ type additionView struct {
 
 // Additions returns what Onceline adds to each hop, for the template.
 func (v *view) Additions() []additionView {
-	return each(oncelineColumns, func(col coverageColumn) additionView { return additionView{col.label, foldRows(col, v.Coverage)} })
+	return mapSlice(oncelineColumns, func(col coverageColumn) additionView { return additionView{col.label, foldRows(col, v.Coverage)} })
 }
 
 // Emulated returns the number of modes that were tested on an emulator, for the template.

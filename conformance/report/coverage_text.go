@@ -78,7 +78,7 @@ func coverageLegend(rows []Coverage) string {
 // the same mode, a real server's answers are preferred to an emulator's.
 func WriteCoverageTable(w io.Writer, r *Report) error {
 	m := &markdown{}
-	m.coverage(r.mapped(visible).Coverage)
+	m.coverage(r.mapStrings(escapeInvisible).Coverage)
 	_, err := w.Write(m.b.Bytes())
 	return err
 }
@@ -87,7 +87,7 @@ func WriteCoverageTable(w io.Writer, r *Report) error {
 // columns form a list below it. The ack column is left out, because an unconfirmed ack also
 // appears in the column "redelivered after ack".
 func (m *markdown) coverage(cs []Coverage) {
-	heads, rows := []string{"broker mode"}, each(cs, func(c Coverage) []string { return []string{mdText(c.Mode)} })
+	heads, rows := []string{"broker mode"}, mapSlice(cs, func(c Coverage) []string { return []string{mdText(c.Mode)} })
 	var constant []coverageColumn
 	for _, col := range coverageColumns {
 		switch {
@@ -111,7 +111,7 @@ func (m *markdown) coverage(cs []Coverage) {
 		}
 		m.line("%s\n", heading)
 		for _, col := range cols {
-			texts := each(foldRows(col, cs), func(s Statement) string { return s.Text })
+			texts := mapSlice(foldRows(col, cs), func(s Statement) string { return s.Text })
 			m.line("- %s: %s", col.label, mdText(strings.Join(texts, "; ")))
 		}
 		m.line("")
@@ -152,7 +152,7 @@ func (m *matrix) coverage(rows []Coverage) {
 		}
 		m.line("")
 	} else if rows[0].TestedOn != "" { // otherwise the rows come from DeclaredCoverage, whose caller prints a heading
-		m.paragraph(styleBold, strings.Join(each(rows, func(c Coverage) string { return visible(c.Mode) }), ", "))
+		m.paragraph(styleBold, strings.Join(mapSlice(rows, func(c Coverage) string { return escapeInvisible(c.Mode) }), ", "))
 	}
 	for _, col := range folded {
 		m.foldedColumn(col, rows)
@@ -168,7 +168,7 @@ func (m *matrix) coverage(rows []Coverage) {
 // it. The table's first column is the broker mode. A column that is the same in all rows is
 // always folded.
 func (m *matrix) foldColumns(rows []Coverage) (table, folded []coverageColumn) {
-	mode := coverageColumn{head: "broker mode", cell: func(c *Coverage) Statement { return Statement{Text: visible(c.Mode)} }}
+	mode := coverageColumn{head: "broker mode", cell: func(c *Coverage) Statement { return Statement{Text: escapeInvisible(c.Mode)} }}
 	for upTo := 0; upTo < len(coverageColumns); upTo++ {
 		table, folded = []coverageColumn{mode}, nil
 		width := m.columnWidth(mode, rows)
@@ -210,7 +210,7 @@ func groupRows(col coverageColumn, rows []Coverage) []rowGroup {
 		if at < 0 {
 			at, groups = len(groups), append(groups, rowGroup{Statement: s})
 		}
-		groups[at].modes = append(groups[at].modes, visible(rows[i].Mode))
+		groups[at].modes = append(groups[at].modes, escapeInvisible(rows[i].Mode))
 	}
 	slices.SortStableFunc(groups, func(a, b rowGroup) int { return cmp.Compare(len(a.modes), len(b.modes)) })
 	return groups

@@ -15,7 +15,7 @@ type Database struct {
 	Error string `json:"error"`
 }
 
-func (d Database) mapped(f func(string) string) Database {
+func (d Database) mapStrings(f func(string) string) Database {
 	d.Name, d.Version, d.Absent, d.Error = f(d.Name), f(d.Version), f(d.Absent), f(d.Error)
 	return d
 }

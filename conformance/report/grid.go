@@ -97,28 +97,28 @@ func newGrid(r *Report) *grid {
 	return g
 }
 
-// located is a finding and the target to which it belongs.
-type located struct {
+// targetFinding is a finding and the target to which it belongs.
+type targetFinding struct {
 	target *Target
 	*Finding
 }
 
-// pick returns the findings for whose verdict want returns true, worst first. Findings with the
-// same verdict keep the grid's order.
-func (g *grid) pick(want func(Verdict) bool) []located {
-	var out []located
+// findingsWith returns the findings for whose verdict want returns true, worst first. Findings
+// with the same verdict keep the grid's order.
+func (g *grid) findingsWith(want func(Verdict) bool) []targetFinding {
+	var out []targetFinding
 	for _, gr := range g.groups {
 		for _, r := range gr.rows {
 			for ti, c := range r.cells {
 				for _, f := range c {
 					if want(f.Verdict) {
-						out = append(out, located{&g.report.Targets[ti], f})
+						out = append(out, targetFinding{&g.report.Targets[ti], f})
 					}
 				}
 			}
 		}
 	}
-	slices.SortStableFunc(out, func(a, b located) int { return cmp.Compare(b.Verdict.Order(), a.Verdict.Order()) })
+	slices.SortStableFunc(out, func(a, b targetFinding) int { return cmp.Compare(b.Verdict.Order(), a.Verdict.Order()) })
 	return out
 }
 
@@ -142,8 +142,9 @@ func (t *Target) count(vs ...Verdict) int {
 	return n
 }
 
-// place returns a label for the kind of server that was tested, such as "cloud" or "emulator".
-func (t *Target) place() string {
+// serverLabel returns a label for the kind of server that was tested, such as "cloud" or
+// "emulator".
+func (t *Target) serverLabel() string {
 	switch {
 	case t.Kind == KindCloud:
 		return "cloud"
@@ -166,8 +167,8 @@ func (t *Target) versionList() string {
 	return strings.Join(out, ", ")
 }
 
-// answer returns s, or a dash if s is empty.
-func answer(s string) string {
+// orDash returns s, or a dash if s is empty.
+func orDash(s string) string {
 	if s == "" {
 		return "—"
 	}

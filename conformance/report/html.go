@@ -40,9 +40,9 @@ var (
 // it. If the page would be larger than 3 MB, the longest histories are truncated, and the page
 // shows how many events are missing.
 func WriteHTML(w io.Writer, r *Report) error {
-	v := newView(newGrid(r.mapped(visible)))
+	v := newView(newGrid(r.mapStrings(escapeInvisible)))
 	var b bytes.Buffer
-	for limit := min(v.longest(), maxEvents); ; limit /= 2 {
+	for limit := min(v.longestHistory(), maxEvents); ; limit /= 2 {
 		if err := v.pack(max(limit, minEvents)); err != nil {
 			return fmt.Errorf("report: html: %w", err)
 		}
@@ -60,7 +60,7 @@ func WriteHTML(w io.Writer, r *Report) error {
 
 var page = template.Must(template.New("page").Funcs(template.FuncMap{
 	"duration": duration,
-	"answer":   answer,
+	"answer":   orDash,
 	"stem":     stem,
 	"leaf":     leaf,
 	"class":    verdictClass,
@@ -85,7 +85,7 @@ type view struct {
 	Absent   []Target
 	Groups   []groupView
 	Ledger   *ledgerView
-	Soaked   *soakedView
+	Soaked   *soaksView
 	Stores   []storeView
 	Known    int             // the number of known deviations, over all targets
 	Shared   template.HTML   // the data block that all targets share; see pack
@@ -152,7 +152,7 @@ func newView(g *grid) *view {
 	r := g.report
 	v := &view{
 		Report: r, CSS: template.CSS(pageCSS), JS: template.JS(pageJS), // our own files, embedded
-		Policy:   policy(),
+		Policy:   securityPolicy(),
 		Headline: r.Summary.headline(),
 		Started:  r.Started.Format("2006-01-02 15:04:05 MST"),
 		Absent:   g.absent,
@@ -185,7 +185,7 @@ func newView(g *grid) *view {
 	}
 	v.Picture = v.picture()
 	v.Ledger = v.ledger()
-	v.Soaked = newSoakedView(r.Soaks)
+	v.Soaked = newSoaksView(r.Soaks)
 	for i := range r.Databases {
 		d := &r.Databases[i]
 		v.Stores = append(v.Stores, storeView{d.Name, d.Version, d.state(), d.verdict()})
@@ -201,7 +201,7 @@ type claimLink struct{ Claim, Anchor string }
 func (v *view) Link(claim string) claimLink { return claimLink{claim, v.anchors[claim]} }
 
 func newTargetView(t *Target, index int, anchor string) targetView {
-	out := targetView{Target: t, Index: index, Anchor: anchor, Place: t.place(), Worst: t.worst(), Versions: t.versionList(),
+	out := targetView{Target: t, Index: index, Anchor: anchor, Place: t.serverLabel(), Worst: t.worst(), Versions: t.versionList(),
 		NotApplicable: t.count(NotApplicable), NotVerifiable: t.count(NotVerifiable)}
 	for i := range t.Findings {
 		switch v := t.Findings[i].Verdict; {
@@ -234,8 +234,8 @@ func (v *view) row(r row, anchors anchors) rowView {
 	return out
 }
 
-// longest returns the number of events in the longest history.
-func (v *view) longest() int {
+// longestHistory returns the number of events in the longest history.
+func (v *view) longestHistory() int {
 	n := 0
 	for _, fs := range v.findings {
 		for _, f := range fs {
@@ -299,10 +299,10 @@ func verdictClass(v Verdict) string {
 	return "v-" + string(v)
 }
 
-// policy returns a content security policy that allows only the page's own script and
+// securityPolicy returns a content security policy that allows only the page's own script and
 // style, by their hashes. Escaping is the main defence against hostile IDs, and the
 // policy is a second one.
-func policy() string {
+func securityPolicy() string {
 	hash := func(s string) string {
 		h := sha256.Sum256([]byte(s))
 		return "'sha256-" + base64.StdEncoding.EncodeToString(h[:]) + "'"

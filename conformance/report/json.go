@@ -18,7 +18,7 @@ func WriteJSON(w io.Writer, r *Report) error {
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
 	enc.SetIndent("", "  ")
-	if err := enc.Encode(r.mapped(validUTF8)); err != nil {
+	if err := enc.Encode(r.mapStrings(validUTF8)); err != nil {
 		return fmt.Errorf("report: json: %w", err)
 	}
 	_, err := w.Write(b.Bytes())

@@ -46,13 +46,13 @@ type junitCase struct {
 	Class   string        `xml:"classname,attr"`
 	Name    string        `xml:"name,attr"`
 	Time    string        `xml:"time,attr"`
-	Failure *junitTrouble `xml:"failure"`
-	Error   *junitTrouble `xml:"error"`
-	Skipped *junitTrouble `xml:"skipped"`
+	Failure *junitProblem `xml:"failure"`
+	Error   *junitProblem `xml:"error"`
+	Skipped *junitProblem `xml:"skipped"`
 	Out     string        `xml:"system-out,omitempty"`
 }
 
-type junitTrouble struct {
+type junitProblem struct {
 	Message string `xml:"message,attr"`
 	Type    string `xml:"type,attr,omitempty"`
 	Text    string `xml:",chardata"`
@@ -67,7 +67,7 @@ type junitTrouble struct {
 // An unreachable target's suite has one case, named "reach", which is an error. Mutants
 // have their own suite, in which a surviving mutant is a failure.
 func WriteJUnit(w io.Writer, r *Report) error {
-	r = r.mapped(visible)
+	r = r.mapStrings(escapeInvisible)
 	all := junitSuites{Name: "onceline conformance", Time: junitTime(r.Seconds)}
 	stamp := r.Started.Format("2006-01-02T15:04:05")
 	for i := range r.Targets {
@@ -129,13 +129,13 @@ func targetSuite(r *Report, t *Target, stamp string) junitSuite {
 	if t.Error != "" {
 		s.Cases = append(s.Cases, junitCase{
 			Class: "onceline." + t.Name, Name: "reach", Time: junitTime(0),
-			Error: &junitTrouble{Message: "the target could not be reached", Type: "unreached", Text: t.Error},
+			Error: &junitProblem{Message: "the target could not be reached", Type: "unreached", Text: t.Error},
 		})
 	}
 	if t.Absent != "" {
 		s.Cases = append(s.Cases, junitCase{
 			Class: "onceline." + t.Name, Name: "reach", Time: junitTime(0),
-			Skipped: &junitTrouble{Message: "not available: " + t.Absent},
+			Skipped: &junitProblem{Message: "not available: " + t.Absent},
 		})
 	}
 	for i := range t.Findings {
@@ -155,12 +155,12 @@ func findingCase(t *Target, f *Finding) junitCase {
 	text := findingText(f)
 	switch f.Verdict.Class() {
 	case Differs:
-		msg := fmt.Sprintf("%s: declared %s, observed %s", f.Verdict, answer(f.Declared), answer(f.Observed))
-		c.Failure = &junitTrouble{Message: msg, Type: string(f.Verdict), Text: text}
+		msg := fmt.Sprintf("%s: declared %s, observed %s", f.Verdict, orDash(f.Declared), orDash(f.Observed))
+		c.Failure = &junitProblem{Message: msg, Type: string(f.Verdict), Text: text}
 	case Broken:
-		c.Error = &junitTrouble{Message: f.Reason, Type: string(f.Verdict), Text: text}
+		c.Error = &junitProblem{Message: f.Reason, Type: string(f.Verdict), Text: text}
 	case Uncounted:
-		c.Skipped = &junitTrouble{Message: fmt.Sprintf("%s: %s", f.Verdict.Words(), f.Reason)}
+		c.Skipped = &junitProblem{Message: fmt.Sprintf("%s: %s", f.Verdict.Words(), f.Reason)}
 	case Passed:
 		if f.Verdict == Deviates {
 			c.Out = "known deviation\n" + text
@@ -178,9 +178,9 @@ func findingText(f *Finding) string {
 		}
 	}
 	line("question", f.Question)
-	line("declared", answer(f.Declared))
+	line("declared", orDash(f.Declared))
 	line("documented", f.Documented)
-	line("observed", answer(f.Observed))
+	line("observed", orDash(f.Observed))
 	line("basis", string(f.Basis))
 	line("reason", f.Reason)
 	line("sources", strings.Join(f.Source, " "))
@@ -195,8 +195,8 @@ func mutantSuite(mutants []Mutant, stamp string) junitSuite {
 	for _, m := range mutants {
 		c := junitCase{Class: "onceline.mutants." + m.Layer, Name: m.Name, Time: junitTime(0)}
 		if !m.Killed {
-			c.Failure = &junitTrouble{
-				Message: "survived: " + m.Claim + " answered " + answer(m.Answer),
+			c.Failure = &junitProblem{
+				Message: "survived: " + m.Claim + " answered " + orDash(m.Answer),
 				Type:    "survived", Text: m.Reason,
 			}
 		}

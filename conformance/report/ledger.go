@@ -82,7 +82,7 @@ func NewLedger(r *Report) Ledger {
 	}
 	for i := range r.Targets {
 		if r.Targets[i].Real {
-			l.words(&r.Targets[i])
+			l.compareWithDocs(&r.Targets[i])
 		}
 	}
 	return l
@@ -122,13 +122,13 @@ func (l *Ledger) compare(embedded, other *Target) {
 			p.Equal++
 		default:
 			p.Compared++
-			l.add(differ(embedded, other, ours, theirs))
+			l.add(newDifference(embedded, other, ours, theirs))
 		}
 	}
 	l.Pairs = append(l.Pairs, p)
 }
 
-func differ(embedded, other *Target, ours, theirs *Finding) Difference {
+func newDifference(embedded, other *Target, ours, theirs *Finding) Difference {
 	d := Difference{
 		Kind: EmulatorAndOpinion, Claim: ours.Claim, Question: ours.Question,
 		Left: embedded.side(ours), Right: []Side{other.side(theirs)},
@@ -141,28 +141,28 @@ func differ(embedded, other *Target, ours, theirs *Finding) Difference {
 		d.Kind, d.Why = EmulatorAndBroker, theirs.Note
 		d.Holds = fmt.Sprintf("both, each for its release: %s; %s", other.Of, embedded.Of)
 	case other.Real:
-		d.Kind, d.Why = EmulatorAndBroker, embedded.excuse(ours)
+		d.Kind, d.Why = EmulatorAndBroker, embedded.deviationReason(ours)
 		d.Holds = "the real broker, for " + other.releases()
 	case ours.Observed == ours.Declared:
-		d.Why = other.excuse(theirs)
+		d.Why = other.deviationReason(theirs)
 		d.Holds = "ours, which matches the declaration"
 		if ours.Documented == ours.Declared {
 			d.Holds = "ours, as the vendor documents"
 		}
 	case theirs.Observed == theirs.Declared:
-		d.Why = embedded.excuse(ours)
+		d.Why = embedded.deviationReason(ours)
 		d.Holds = "the third party, which matches the declaration"
 	default:
-		d.Why = strings.TrimSpace(embedded.excuse(ours) + " " + other.excuse(theirs))
+		d.Why = strings.TrimSpace(embedded.deviationReason(ours) + " " + other.deviationReason(theirs))
 		d.Holds = "neither; the declared answer is " + ours.Declared
 	}
 	return d
 }
 
-// words adds a difference for each claim that t, a vendor's own server, answered differently
-// from the vendor's documentation. Every answer passes through the adapter, so the difference is
-// attributed to the broker only if the adapter declares ByBroker.
-func (l *Ledger) words(t *Target) {
+// compareWithDocs adds a difference for each claim that t, a vendor's own server, answered
+// differently from the vendor's documentation. Every answer passes through the adapter, so the
+// difference is attributed to the broker only if the adapter declares ByBroker.
+func (l *Ledger) compareWithDocs(t *Target) {
 	for i := range t.Findings {
 		f := &t.Findings[i]
 		if f.Documented == "" || f.Observed == "" || f.Documented == f.Observed {
@@ -197,8 +197,8 @@ func (t *Target) releases() string {
 	return here.versionList()
 }
 
-// excuse returns the reason of the known deviation that matches f, or "".
-func (t *Target) excuse(f *Finding) string {
+// deviationReason returns the reason of the known deviation that matches f, or "".
+func (t *Target) deviationReason(f *Finding) string {
 	for _, d := range t.Deviations {
 		if d.Claim == f.Claim && d.Answer == f.Observed {
 			return d.Reason

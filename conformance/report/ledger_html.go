@@ -52,7 +52,7 @@ func (v *view) ledger() *ledgerView {
 }
 
 // Place describes what kind of server p.Other is, such as "real server" or "cloud".
-func (p Pair) Place() string { return p.Other.place() }
+func (p Pair) Place() string { return p.Other.serverLabel() }
 
 // Versions returns the versions of p.Other, as text.
 func (p Pair) Versions() string { return p.Other.releases() }

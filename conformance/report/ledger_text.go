@@ -48,7 +48,7 @@ func (l Ledger) sections() []ledgerKind {
 // same answers and versions.
 func WriteLedger(w io.Writer, r *Report) error {
 	m := &markdown{}
-	m.ledger(newGrid(r.mapped(visible)).report, "##")
+	m.ledger(newGrid(r.mapStrings(escapeInvisible)).report, "##")
 	_, err := w.Write(m.b.Bytes())
 	return err
 }
@@ -58,7 +58,7 @@ func (m *markdown) ledger(r *Report, level string) {
 	l := NewLedger(r)
 	var rows [][]string
 	for _, p := range l.Pairs {
-		rows = append(rows, []string{mdCode(p.Embedded.Name), mdCode(p.Other.Name), mdText(p.Other.releases()), mdText(p.Other.place()),
+		rows = append(rows, []string{mdCode(p.Embedded.Name), mdCode(p.Other.Name), mdText(p.Other.releases()), mdText(p.Other.serverLabel()),
 			fmt.Sprintf("%d of %d", p.Equal, p.Compared), fmt.Sprint(p.Only)})
 	}
 	if len(rows) > 0 {
@@ -79,33 +79,34 @@ func (m *markdown) ledger(r *Report, level string) {
 }
 
 func (m *markdown) difference(d Difference, left, right string) {
-	m.line("- %s: %s **%s**, %s **%s**.", mdCode(d.Claim), named(left, d.Left), mdText(d.Left.Answer), named(right, d.Right...), mdText(d.Right[0].Answer))
+	m.line("- %s: %s **%s**, %s **%s**.", mdCode(d.Claim), formatSide(left, d.Left), mdText(d.Left.Answer), formatSide(right, d.Right...), mdText(d.Right[0].Answer))
 	m.line("  - trust: %s.", mdText(strings.TrimSuffix(d.Holds, ".")))
 	if d.Why != "" {
 		m.line("  - why: %s", mdText(d.Why))
 	}
 	for _, s := range append([]Side{d.Left}, d.Right...) {
 		if s.Finding != nil && s.Finding.Reason != "" {
-			m.line("  - seen on %s: %s", mdText(s.Who), mdText(short(strings.TrimSuffix(s.Finding.Reason, " ("+d.Why+")"))))
+			m.line("  - seen on %s: %s", mdText(s.Who), mdText(truncateReason(strings.TrimSuffix(s.Finding.Reason, " ("+d.Why+")"))))
 		}
 	}
 	m.line("")
 }
 
-// longest is the maximum number of characters of a finding's reason that the ledger quotes. An
-// SDK's error can be long, and the report has the full text.
-const longest = 160
+// maxReasonLength is the maximum number of characters of a finding's reason that the ledger
+// quotes. An SDK's error can be long, and the report has the full text.
+const maxReasonLength = 160
 
-func short(s string) string {
-	if r := []rune(s); len(r) > longest {
-		return string(r[:longest]) + "…"
+func truncateReason(s string) string {
+	if r := []rune(s); len(r) > maxReasonLength {
+		return string(r[:maxReasonLength]) + "…"
 	}
 	return s
 }
 
-// named formats one side of a difference as its role, its targets' names and their versions, for
-// example "real broker `kafka-group` (kafka 4.2.0)". All the targets have the same versions.
-func named(role string, sides ...Side) string {
+// formatSide formats one side of a difference as its role, its targets' names and their
+// versions, for example "real broker `kafka-group` (kafka 4.2.0)". All the targets have the same
+// versions.
+func formatSide(role string, sides ...Side) string {
 	s := mdText(role)
 	for i, side := range sides {
 		switch {

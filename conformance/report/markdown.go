@@ -13,17 +13,17 @@ import (
 // mutants. Text from the report is escaped, so that it can neither break a table nor add
 // markup.
 func WriteMarkdown(w io.Writer, r *Report) error {
-	g := newGrid(r.mapped(visible))
+	g := newGrid(r.mapStrings(escapeInvisible))
 	m := &markdown{}
 	m.head(g.report)
 	m.targets(g.report)
-	m.findings("Differences", g.pick(Verdict.Fails))
+	m.findings("Differences", g.findingsWith(Verdict.Fails))
 	m.matrix(g)
 	m.soaks(g.report.Soaks)
 	m.databases(g.report.Databases)
-	m.findings("Known deviations", g.pick(func(v Verdict) bool { return v == Deviates }))
+	m.findings("Known deviations", g.findingsWith(func(v Verdict) bool { return v == Deviates }))
 	m.ledger(g.report, "##")
-	m.uncounted(g.pick(func(v Verdict) bool { return v.Class() == Uncounted }))
+	m.uncounted(g.findingsWith(func(v Verdict) bool { return v.Class() == Uncounted }))
 	m.mutants(g.report.Mutants)
 	_, err := w.Write(m.b.Bytes())
 	return err
@@ -85,7 +85,7 @@ func (m *markdown) targets(r *Report) {
 		if t.Real {
 			basis = Measured
 		}
-		row := []string{mdCode(t.Name), mdText(t.Broker), t.place() + ", " + string(basis), mdText(t.versionList()), fmt.Sprint(t.count(Equal, Deviates))}
+		row := []string{mdCode(t.Name), mdText(t.Broker), t.serverLabel() + ", " + string(basis), mdText(t.versionList()), fmt.Sprint(t.count(Equal, Deviates))}
 		for _, v := range []Verdict{NotApplicable, NotVerifiable} {
 			row = append(row, fmt.Sprint(t.count(v)))
 		}
@@ -94,7 +94,7 @@ func (m *markdown) targets(r *Report) {
 	m.table([]string{"target", "broker", "runs as", "versions", "as declared or known deviation", mdText(NotApplicable.Words()), mdText(NotVerifiable.Words()), "result"}, rows)
 }
 
-func (m *markdown) findings(title string, fs []located) {
+func (m *markdown) findings(title string, fs []targetFinding) {
 	if len(fs) == 0 {
 		return
 	}
@@ -103,7 +103,7 @@ func (m *markdown) findings(title string, fs []located) {
 	for _, f := range fs {
 		rows = append(rows, []string{
 			f.Verdict.Symbol() + " " + mdText(string(f.Verdict)), mdCode(f.Claim), mdText(f.target.Name),
-			mdText(answer(f.Declared)), mdText(answer(f.Observed)), mdText(string(f.Basis)), mdText(f.Reason),
+			mdText(orDash(f.Declared)), mdText(orDash(f.Observed)), mdText(string(f.Basis)), mdText(f.Reason),
 		})
 	}
 	m.table([]string{"verdict", "claim", "target", "declared", "observed", "basis", "reason"}, rows)
@@ -145,7 +145,7 @@ func (f *Finding) shown() string {
 	return f.Verdict.Words()
 }
 
-func (m *markdown) uncounted(fs []located) {
+func (m *markdown) uncounted(fs []targetFinding) {
 	if len(fs) == 0 {
 		return
 	}
@@ -173,7 +173,7 @@ func (m *markdown) mutants(ms []Mutant) {
 		if !u.Killed {
 			state = "▼ **survived**"
 		}
-		rows = append(rows, []string{mdCode(u.Name), mdText(u.Layer), mdCode(u.Claim), state, mdText(answer(u.Answer)), mdText(u.Reason)})
+		rows = append(rows, []string{mdCode(u.Name), mdText(u.Layer), mdCode(u.Claim), state, mdText(orDash(u.Answer)), mdText(u.Reason)})
 	}
 	m.table([]string{"mutant", "layer", "killed by", "result", "answer", "reason"}, rows)
 }

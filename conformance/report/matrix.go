@@ -32,7 +32,7 @@ func Matrix(w io.Writer, r *Report, opts MatrixOptions) error {
 	m := newMatrix(r, opts)
 	m.blocks()
 	m.list()
-	m.foot()
+	m.totals()
 	_, err := w.Write(m.b.Bytes())
 	return err
 }
@@ -41,7 +41,7 @@ func newMatrix(r *Report, opts MatrixOptions) *matrix {
 	if opts.Width <= 0 {
 		opts.Width = defaultWidth
 	}
-	return &matrix{grid: newGrid(r.mapped(visible)), color: opts.Color, width: max(opts.Width, minWidth)}
+	return &matrix{grid: newGrid(r.mapStrings(escapeInvisible)), color: opts.Color, width: max(opts.Width, minWidth)}
 }
 
 // matrix renders a report for a terminal.
@@ -125,7 +125,7 @@ func (m *matrix) layout() (first int, cells []int) {
 }
 
 func clamp(in []int, limit int) []int {
-	return each(in, func(n int) int { return min(n, limit) })
+	return mapSlice(in, func(n int) int { return min(n, limit) })
 }
 
 func total(cells []int) int {
@@ -176,13 +176,13 @@ func (m *matrix) block(first int, cells []int, from, to int) {
 			m.line(line)
 		}
 	}
-	m.noPasses(first, cells, from, to)
+	m.uncountedRows(first, cells, from, to)
 	m.line("")
 }
 
-// noPasses writes, below the matrix, how many findings of each target are not applicable or not
-// verifiable, so that they aren't mistaken for passes.
-func (m *matrix) noPasses(first int, cells []int, from, to int) {
+// uncountedRows writes, below the matrix, how many findings of each target are not applicable or
+// not verifiable, so that they aren't mistaken for passes.
+func (m *matrix) uncountedRows(first int, cells []int, from, to int) {
 	title := "Not counted as passes"
 	for _, v := range Verdicts() {
 		if v.Class() != Uncounted || m.report.Summary.Count(v) == 0 {
@@ -203,11 +203,11 @@ func (m *matrix) noPasses(first int, cells []int, from, to int) {
 // list writes the details of every difference, error and deviation, and the results that
 // are not in the matrix.
 func (m *matrix) list() {
-	for _, f := range m.pick(func(v Verdict) bool { return v.Fails() || v == Deviates }) {
+	for _, f := range m.findingsWith(func(v Verdict) bool { return v.Fails() || v == Deviates }) {
 		head := f.Verdict.Symbol() + " " + f.Verdict.Words()
 		m.entry(verdictStyle[f.Verdict], head, oneLine(f.Claim), "on "+oneLine(f.target.Name))
 		if f.Verdict != Failed || f.Observed != "" {
-			m.indent("declared " + answer(f.Declared) + " → observed " + answer(f.Observed) + " (" + answer(string(f.Basis)) + ")")
+			m.indent("declared " + orDash(f.Declared) + " → observed " + orDash(f.Observed) + " (" + orDash(string(f.Basis)) + ")")
 		}
 		m.indent(f.Reason)
 	}
@@ -226,7 +226,7 @@ func (m *matrix) list() {
 	for _, u := range m.report.Mutants {
 		if !u.Killed {
 			m.entry(verdictStyle[Weaker], "▼ mutant survived", oneLine(u.Name), "in "+oneLine(u.Layer))
-			m.indent("claim " + u.Claim + " answered " + answer(u.Answer))
+			m.indent("claim " + u.Claim + " answered " + orDash(u.Answer))
 			m.indent(u.Reason)
 		}
 	}
@@ -250,7 +250,7 @@ func (m *matrix) indent(s string) {
 	}
 }
 
-func (m *matrix) foot() {
+func (m *matrix) totals() {
 	if m.b.Len() > 0 && !bytes.HasSuffix(m.b.Bytes(), []byte("\n\n")) {
 		m.line("")
 	}

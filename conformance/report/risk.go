@@ -54,7 +54,7 @@ func worstRisk(rs ...Risk) Risk {
 }
 
 func riskLegend(rs ...Risk) string {
-	return strings.Join(each(rs, func(r Risk) string { return r.Symbol() + " " + r.Words() }), ", ")
+	return strings.Join(mapSlice(rs, func(r Risk) string { return r.Symbol() + " " + r.Words() }), ", ")
 }
 
 // answerRisks maps an answer to its risk. The key is "claim=answer" if the answer's
@@ -126,5 +126,5 @@ func (f *Finding) marked() string {
 // matrixLegend explains the symbols that Finding.marked uses.
 func matrixLegend() string {
 	return riskLegend(Safe, MayDuplicate, MayLose, Neutral) + ". Answers match the adapter's declaration unless marked " +
-		strings.Join(each([]Verdict{Weaker, Stronger, Deviates, Failed}, func(v Verdict) string { return v.Symbol() + " " + v.Words() }), ", ") + "."
+		strings.Join(mapSlice([]Verdict{Weaker, Stronger, Deviates, Failed}, func(v Verdict) string { return v.Symbol() + " " + v.Words() }), ", ") + "."
 }

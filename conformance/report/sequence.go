@@ -7,9 +7,9 @@ import "slices"
 // a message between two parties, a dot is one party's action, and a band across all lanes
 // is a fault or a clock change.
 
-// path maps an event's kind to its sender and recipient. It ignores the event's actor,
+// arrowByKind maps an event's kind to its sender and recipient. It ignores the event's actor,
 // because a probe may record a receipt as either the producer's or the broker's.
-var path = map[string][2]Actor{
+var arrowByKind = map[string][2]Actor{
 	"publish":  {Producer, Broker},
 	"receipt":  {Broker, Producer},
 	"receive":  {Consumer, Broker},
@@ -24,13 +24,13 @@ var path = map[string][2]Actor{
 
 var lanes = []Actor{Producer, Broker, Consumer, Store}
 
-// endsOf returns the lanes of the sequence diagram that an event touches. It returns nil for an
+// lanesOf returns the lanes of the sequence diagram that an event touches. It returns nil for an
 // event that spans all lanes.
-func endsOf(e Event) []Actor {
+func lanesOf(e Event) []Actor {
 	if e.Actor == Fault || e.Actor == Clock {
 		return nil
 	}
-	if p, ok := path[e.Kind]; ok {
+	if p, ok := arrowByKind[e.Kind]; ok {
 		return p[:]
 	}
 	if slices.Contains(lanes, e.Actor) {

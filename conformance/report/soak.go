@@ -76,7 +76,7 @@ type Soak struct {
 	Notes []string `json:"notes"`
 }
 
-func (s Soak) mapped(f func(string) string) Soak {
+func (s Soak) mapStrings(f func(string) string) Soak {
 	s.Target, s.Broker, s.Disturbance, s.Reason = f(s.Target), f(s.Broker), f(s.Disturbance), f(s.Reason)
 	s.Basis, s.Verdict = Basis(f(string(s.Basis))), Verdict(f(string(s.Verdict)))
 	versions := make(map[string]string, len(s.Versions))
@@ -84,7 +84,7 @@ func (s Soak) mapped(f func(string) string) Soak {
 		versions[f(k)] = f(s.Versions[k])
 	}
 	s.Versions = versions
-	s.Notes = each(s.Notes, f)
+	s.Notes = mapSlice(s.Notes, f)
 	return s
 }
 
@@ -139,16 +139,16 @@ const soakLead = "Producers and consumers run while a node is killed, partitione
 	"The load is paced, so the rate is not a benchmark. The receipt columns count attempts; the others count messages. " +
 	"An ack whose response was lost counts as neither confirmed nor sent."
 
-// words returns the soak's verdict as text for display.
-func (s *Soak) words() string {
+// verdictText returns the soak's verdict as text for display.
+func (s *Soak) verdictText() string {
 	if s.Verdict == NotApplicable {
 		return "not available"
 	}
 	return s.Verdict.Words()
 }
 
-// asked reports whether the soak published any message, and so has counts to show.
-func (s *Soak) asked() bool { return s.Published > 0 }
+// hasCounts reports whether the soak published any message, and so has counts to show.
+func (s *Soak) hasCounts() bool { return s.Published > 0 }
 
 // soaks writes the section of the Markdown report.
 func (m *markdown) soaks(ss []Soak) {
@@ -165,10 +165,10 @@ func (m *markdown) soaks(ss []Soak) {
 	var rows, reasons [][]string
 	for i := range ss {
 		s := &ss[i]
-		row := []string{mdCode(s.Target), mdText(s.Disturbance), s.Verdict.Symbol() + " " + mdText(s.words())}
+		row := []string{mdCode(s.Target), mdText(s.Disturbance), s.Verdict.Symbol() + " " + mdText(s.verdictText())}
 		for _, c := range columns {
 			value := ""
-			if s.asked() {
+			if s.hasCounts() {
 				value = c.Value(s)
 			}
 			row = append(row, value)
@@ -184,8 +184,8 @@ func (m *markdown) soaks(ss []Soak) {
 func (m *matrix) soaks() {
 	for i := range m.report.Soaks {
 		s := &m.report.Soaks[i]
-		m.entry(verdictStyle[s.Verdict], s.Verdict.Symbol()+" "+oneLine(s.words()), oneLine(s.Target)+" soaked", oneLine(s.Disturbance))
-		if s.asked() {
+		m.entry(verdictStyle[s.Verdict], s.Verdict.Symbol()+" "+oneLine(s.verdictText()), oneLine(s.Target)+" soaked", oneLine(s.Disturbance))
+		if s.hasCounts() {
 			m.indent(s.line())
 		}
 		if s.Verdict != Equal {
@@ -194,8 +194,8 @@ func (m *matrix) soaks() {
 	}
 }
 
-// soakedView is the table of soaks on the HTML page.
-type soakedView struct {
+// soaksView is the table of soaks on the HTML page.
+type soaksView struct {
 	Lead    string
 	Columns []string
 	Rows    []soakRow
@@ -207,20 +207,20 @@ type soakRow struct {
 	Values []string
 }
 
-// newSoakedView returns the page's table of soaks, or nil if there are none.
-func newSoakedView(ss []Soak) *soakedView {
+// newSoaksView returns the page's table of soaks, or nil if there are none.
+func newSoaksView(ss []Soak) *soaksView {
 	if len(ss) == 0 {
 		return nil
 	}
-	v := &soakedView{Lead: soakLead}
+	v := &soaksView{Lead: soakLead}
 	columns := soakColumns()
 	for _, c := range columns {
 		v.Columns = append(v.Columns, c.Title)
 	}
 	for i := range ss {
-		row := soakRow{&ss[i], ss[i].words(), make([]string, len(columns))}
+		row := soakRow{&ss[i], ss[i].verdictText(), make([]string, len(columns))}
 		for n, c := range columns {
-			if ss[i].asked() {
+			if ss[i].hasCounts() {
 				row.Values[n] = c.Value(&ss[i])
 			}
 		}
@@ -240,11 +240,11 @@ func soakSuite(ss []Soak, stamp string) junitSuite {
 		text := strings.Join(append([]string{s.line()}, s.Notes...), "\n")
 		switch s.Verdict.Class() {
 		case Differs:
-			c.Failure = &junitTrouble{Message: string(s.Verdict) + ": " + s.Reason, Type: string(s.Verdict), Text: text}
+			c.Failure = &junitProblem{Message: string(s.Verdict) + ": " + s.Reason, Type: string(s.Verdict), Text: text}
 		case Broken:
-			c.Error = &junitTrouble{Message: s.Reason, Type: string(s.Verdict), Text: text}
+			c.Error = &junitProblem{Message: s.Reason, Type: string(s.Verdict), Text: text}
 		case Uncounted:
-			c.Skipped = &junitTrouble{Message: s.words() + ": " + s.Reason}
+			c.Skipped = &junitProblem{Message: s.verdictText() + ": " + s.Reason}
 		case Passed:
 			c.Out = text
 		}

@@ -102,13 +102,13 @@ func (r *Report) Summarise() Summary {
 			s.Killed++
 		}
 	}
-	beside := []Verdict{s.addSoaks(r.Soaks)}
+	others := []Verdict{s.addSoaks(r.Soaks)}
 	for i := range r.Databases {
 		if v := r.Databases[i].verdict(); v != NotApplicable {
-			beside = append(beside, v)
+			others = append(others, v)
 		}
 	}
-	s.Exit = s.exit(Worst(slices.DeleteFunc(beside, func(v Verdict) bool { return v == "" })...))
+	s.Exit = s.exit(Worst(slices.DeleteFunc(others, func(v Verdict) bool { return v == "" })...))
 	r.Summary, r.Coverage = s, r.coverage()
 	return s
 }
@@ -133,11 +133,11 @@ func (s *Summary) add(v Verdict) {
 }
 
 // exit returns the exit code. others is the worst verdict of the soaks and database checks.
-func (s *Summary) exit(beside Verdict) int {
+func (s *Summary) exit(others Verdict) int {
 	switch {
-	case s.Weaker+s.Stronger > 0, s.Killed < s.Mutants, beside != "" && beside.Class() == Differs:
+	case s.Weaker+s.Stronger > 0, s.Killed < s.Mutants, others != "" && others.Class() == Differs:
 		return ExitDifference
-	case s.Error+s.Unreached > 0, s.Interrupted, s.Claims+s.Mutants+s.Soaks == 0, beside != "" && !beside.Passes():
+	case s.Error+s.Unreached > 0, s.Interrupted, s.Claims+s.Mutants+s.Soaks == 0, others != "" && !others.Passes():
 		return ExitUnknown
 	}
 	return ExitEqual

@@ -9,17 +9,17 @@ import (
 	"unicode"
 )
 
-// mapped returns a deep copy of r, with f applied to every string that a probe, a broker
+// mapStrings returns a deep copy of r, with f applied to every string that a probe, a broker
 // or a user may have written. In the copy, nil slices and maps are empty, the time is in
 // UTC and the schema is filled in. Renderers work on such a copy, so that they neither
 // modify the caller's report nor see a raw string.
-func (r *Report) mapped(f func(string) string) *Report {
+func (r *Report) mapStrings(f func(string) string) *Report {
 	out := *r
 	out.Schema = Schema
 	out.Started = r.Started.UTC().Round(0)
 	out.Toolkit, out.Command = f(r.Toolkit), f(r.Command)
-	out.Claims = each(r.Claims, func(c Claim) Claim { return c.mapped(f) })
-	out.Facts = each(r.Facts, func(c Fact) Fact { return c.mapped(f) })
+	out.Claims = mapSlice(r.Claims, func(c Claim) Claim { return c.mapStrings(f) })
+	out.Facts = mapSlice(r.Facts, func(c Fact) Fact { return c.mapStrings(f) })
 	out.Targets = make([]Target, len(r.Targets))
 	for i, t := range r.Targets {
 		t.Name, t.Broker, t.Kind, t.Error = f(t.Name), f(t.Broker), Kind(f(string(t.Kind))), f(t.Error)
@@ -29,29 +29,29 @@ func (r *Report) mapped(f func(string) string) *Report {
 			versions[f(k)] = f(t.Versions[k])
 		}
 		t.Versions = versions
-		t.Deviations = each(t.Deviations, func(d Deviation) Deviation {
+		t.Deviations = mapSlice(t.Deviations, func(d Deviation) Deviation {
 			return Deviation{f(d.Claim), f(d.Answer), f(d.Reason)}
 		})
-		t.Findings = each(t.Findings, func(g Finding) Finding { return g.mapped(f) })
+		t.Findings = mapSlice(t.Findings, func(g Finding) Finding { return g.mapStrings(f) })
 		out.Targets[i] = t
 	}
-	out.Mutants = each(r.Mutants, func(m Mutant) Mutant {
+	out.Mutants = mapSlice(r.Mutants, func(m Mutant) Mutant {
 		return Mutant{f(m.Name), f(m.Layer), f(m.Claim), m.Killed, f(m.Answer), f(m.Reason)}
 	})
-	out.Databases = each(r.Databases, func(d Database) Database { return d.mapped(f) })
-	out.Soaks = each(r.Soaks, func(s Soak) Soak { return s.mapped(f) })
+	out.Databases = mapSlice(r.Databases, func(d Database) Database { return d.mapStrings(f) })
+	out.Soaks = mapSlice(r.Soaks, func(s Soak) Soak { return s.mapStrings(f) })
 	out.Coverage = out.coverage()
 	return &out
 }
 
-func (g Finding) mapped(f func(string) string) Finding {
+func (g Finding) mapStrings(f func(string) string) Finding {
 	g.Claim, g.Question, g.Note, g.Reason = f(g.Claim), f(g.Question), f(g.Note), f(g.Reason)
 	g.Declared, g.Documented, g.Observed = f(g.Declared), f(g.Documented), f(g.Observed)
 	g.Basis, g.Verdict = Basis(f(string(g.Basis))), Verdict(f(string(g.Verdict)))
 	g.By = Cause(f(string(g.By)))
-	g.Source = each(g.Source, f)
-	g.Evidence.Notes = each(g.Evidence.Notes, f)
-	g.Evidence.History = each(g.Evidence.History, func(e Event) Event {
+	g.Source = mapSlice(g.Source, f)
+	g.Evidence.Notes = mapSlice(g.Evidence.Notes, f)
+	g.Evidence.History = mapSlice(g.Evidence.History, func(e Event) Event {
 		e.Actor, e.Kind, e.ID, e.Note = Actor(f(string(e.Actor))), f(e.Kind), f(e.ID), f(e.Note)
 		e.Copy, e.Key, e.Verdict, e.Holder, e.Position, e.Action, e.State = f(e.Copy), f(e.Key), f(e.Verdict), f(e.Holder), f(e.Position), f(e.Action), f(e.State)
 		return e
@@ -59,9 +59,9 @@ func (g Finding) mapped(f func(string) string) Finding {
 	return g
 }
 
-// each returns the results of applying f to each element of in. The result is never nil, so that
-// JSON encodes it as [].
-func each[T, U any](in []T, f func(T) U) []U {
+// mapSlice returns the results of applying f to each element of in. The result is never nil, so
+// that JSON encodes it as [].
+func mapSlice[T, U any](in []T, f func(T) U) []U {
 	out := make([]U, len(in))
 	for i, v := range in {
 		out[i] = f(v)
@@ -72,17 +72,17 @@ func each[T, U any](in []T, f func(T) U) []U {
 // validUTF8 replaces invalid UTF-8. It is the only change that strings need for JSON.
 func validUTF8(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 
-// visible replaces invisible characters, except newlines and tabs, with escape sequences. A
+// escapeInvisible replaces invisible characters, except newlines and tabs, with escape sequences. A
 // control character in an ID could send commands to the reader's terminal, and a direction
 // override could disguise text. Unicode line separators are escaped too.
-func visible(s string) string {
+func escapeInvisible(s string) string {
 	s = validUTF8(s)
-	if !strings.ContainsFunc(s, hidden) {
+	if !strings.ContainsFunc(s, isInvisible) {
 		return s
 	}
 	var b strings.Builder
 	for _, c := range s {
-		if hidden(c) {
+		if isInvisible(c) {
 			b.WriteString(strings.Trim(strconv.QuoteRuneToASCII(c), "'"))
 			continue
 		}
@@ -91,7 +91,7 @@ func visible(s string) string {
 	return b.String()
 }
 
-func hidden(c rune) bool {
+func isInvisible(c rune) bool {
 	switch c {
 	case '\n', '\t', '\u200d': // emoji and some scripts need the zero-width joiner
 		return false

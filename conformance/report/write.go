@@ -36,15 +36,15 @@ func WriteAll(dir string, r *Report) error {
 		return fmt.Errorf("report: %w", err)
 	}
 	for i, f := range files {
-		if err := replace(filepath.Join(dir, f.name), bodies[i]); err != nil {
+		if err := writeAtomically(filepath.Join(dir, f.name), bodies[i]); err != nil {
 			return fmt.Errorf("report: %w", err)
 		}
 	}
 	return nil
 }
 
-// replace writes data to path atomically.
-func replace(path string, data []byte) (err error) {
+// writeAtomically writes data to path atomically.
+func writeAtomically(path string, data []byte) (err error) {
 	tmp, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
 	if err != nil {
 		return err

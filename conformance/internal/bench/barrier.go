@@ -9,12 +9,12 @@ import (
 // action is slow. The action runs once, when every member is waiting for it or has finished. A
 // nil *Barrier acts as a barrier with one member.
 type Barrier struct {
-	mu      sync.Mutex
-	members int // members that haven't finished
-	waiting int // members that are blocked in arrive
-	last    int // members that are blocked in awaitOthers
-	round   *round
-	alone   chan struct{} // closed and replaced to release the members in awaitOthers
+	mu             sync.Mutex
+	members        int // members that haven't finished
+	waiting        int // members that are blocked in arrive
+	awaitingOthers int // members that are blocked in awaitOthers
+	round          *round
+	othersBlocked  chan struct{} // closed and replaced to release the members in awaitOthers
 }
 
 // round is one run of the shared action.
@@ -26,7 +26,7 @@ type round struct {
 }
 
 func NewBarrier(members int) *Barrier {
-	return &Barrier{members: members, round: newRound(), alone: make(chan struct{})}
+	return &Barrier{members: members, round: newRound(), othersBlocked: make(chan struct{})}
 }
 
 func newRound() *round { return &round{turn: make(chan struct{}, 1), done: make(chan struct{})} }
@@ -41,36 +41,36 @@ func (m *Barrier) Size() int {
 	return m.members
 }
 
-// changed must be called after each change of the counts. It does nothing unless every member is
-// blocked. If some members are blocked in awaitOthers, it releases them. Otherwise it starts the
-// action.
-func (m *Barrier) changed() {
+// advanceLocked must be called after each change of the counts. It does nothing unless every
+// member is blocked. If some members are blocked in awaitOthers, it releases them. Otherwise it
+// starts the action.
+func (m *Barrier) advanceLocked() {
 	switch {
-	case m.last > 0 && m.waiting+m.last == m.members:
-		m.last = 0
-		close(m.alone)
-		m.alone = make(chan struct{})
+	case m.awaitingOthers > 0 && m.waiting+m.awaitingOthers == m.members:
+		m.awaitingOthers = 0
+		close(m.othersBlocked)
+		m.othersBlocked = make(chan struct{})
 	case m.waiting > 0 && m.waiting == m.members && !m.round.begun:
 		m.round.begun = true
 		m.round.turn <- struct{}{}
 	}
 }
 
-// do blocks until all members have called it. One of them then runs the action, and all
-// return its error. If ctx ends before the action has started, do returns the context's
+// arrive blocks until all members have called it. One of them then runs the action, and all
+// return its error. If ctx ends before the action has started, arrive returns the context's
 // cause instead.
-func (m *Barrier) do(ctx context.Context, it func() error) error {
+func (m *Barrier) arrive(ctx context.Context, action func() error) error {
 	if m == nil {
-		return it()
+		return action()
 	}
 	m.mu.Lock()
 	r := m.round
 	m.waiting++
-	m.changed()
+	m.advanceLocked()
 	m.mu.Unlock()
 	select {
 	case <-r.turn:
-		return m.finish(r, it)
+		return m.runAction(r, action)
 	case <-r.done:
 		return r.err
 	case <-ctx.Done():
@@ -78,50 +78,50 @@ func (m *Barrier) do(ctx context.Context, it func() error) error {
 	m.mu.Lock()
 	if !r.begun {
 		m.waiting--
-		m.changed()
+		m.advanceLocked()
 		m.mu.Unlock()
 		return context.Cause(ctx)
 	}
 	m.mu.Unlock()
 	select { // the action is due, and this member may be the one that must run it
 	case <-r.turn:
-		return m.finish(r, it)
+		return m.runAction(r, action)
 	case <-r.done:
 		return r.err
 	}
 }
 
-func (m *Barrier) finish(r *round, it func() error) error {
-	r.err = it()
+func (m *Barrier) runAction(r *round, action func() error) error {
+	r.err = action()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.waiting, m.round = 0, newRound()
-	m.changed()
+	m.advanceLocked()
 	close(r.done)
 	return r.err
 }
 
-// others blocks until every other member is blocked in arrive or in awaitOthers. The caller can
-// then take a last step and call arrive, without a long wait before the action.
-func (m *Barrier) others(ctx context.Context) error {
+// awaitOthers blocks until every other member is blocked in arrive or in awaitOthers. The caller
+// can then take a last step and call arrive, without a long wait before the action.
+func (m *Barrier) awaitOthers(ctx context.Context) error {
 	if m == nil {
 		return nil
 	}
 	m.mu.Lock()
-	alone := m.alone
-	m.last++
-	m.changed()
+	othersBlocked := m.othersBlocked
+	m.awaitingOthers++
+	m.advanceLocked()
 	m.mu.Unlock()
 	select {
-	case <-alone:
+	case <-othersBlocked:
 		return nil
 	case <-ctx.Done():
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.alone == alone { // otherwise this member has already been released
-		m.last--
-		m.changed()
+	if m.othersBlocked == othersBlocked { // otherwise this member has already been released
+		m.awaitingOthers--
+		m.advanceLocked()
 	}
 	return context.Cause(ctx)
 }
@@ -134,5 +134,5 @@ func (m *Barrier) Leave() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.members--
-	m.changed()
+	m.advanceLocked()
 }

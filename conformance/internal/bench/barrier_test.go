@@ -37,7 +37,7 @@ func TestMeetingDoesOnceForAll(t *testing.T) {
 					busy.Add(1)
 					time.Sleep(time.Duration(member) * 10 * time.Second)
 					busy.Add(-1)
-					err := m.do(t.Context(), it)
+					err := m.arrive(t.Context(), it)
 					mu.Lock()
 					got = append(got, fmt.Sprintf("%d: %v", member, err))
 					mu.Unlock()
@@ -59,20 +59,20 @@ func TestMeetingIsLeft(t *testing.T) {
 		m := NewBarrier(3)
 		begin := time.Now()
 		came := make(chan error, 1)
-		go func() { came <- m.do(t.Context(), func() error { return nil }) }()
+		go func() { came <- m.arrive(t.Context(), func() error { return nil }) }()
 		short, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := m.do(short, func() error { t.Error("done without the third"); return nil }); !errors.Is(err, context.DeadlineExceeded) {
+		if err := m.arrive(short, func() error { t.Error("done without the third"); return nil }); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("gave up with %v", err)
 		}
-		if err := m.others(short); !errors.Is(err, context.DeadlineExceeded) {
+		if err := m.awaitOthers(short); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("the third isn't here, and the others are: %v", err)
 		}
 		go func() {
 			time.Sleep(time.Minute)
 			m.Leave()
 		}()
-		if err := m.others(t.Context()); err != nil || time.Since(begin) < time.Minute {
+		if err := m.awaitOthers(t.Context()); err != nil || time.Since(begin) < time.Minute {
 			t.Errorf("%v after %v", err, time.Since(begin))
 		}
 		select {
@@ -98,12 +98,12 @@ func TestMeetingHasSeveralLast(t *testing.T) {
 				defer m.Leave()
 				time.Sleep(time.Duration(member) * time.Second)
 				if member%2 == 0 {
-					if err := m.others(t.Context()); err != nil || time.Since(begin) != 3*time.Second {
+					if err := m.awaitOthers(t.Context()); err != nil || time.Since(begin) != 3*time.Second {
 						t.Errorf("member %d: %v after %v", member, err, time.Since(begin))
 					}
 					time.Sleep(time.Minute)
 				}
-				err := m.do(t.Context(), func() error { return nil })
+				err := m.arrive(t.Context(), func() error { return nil })
 				if err != nil || time.Since(begin) != time.Minute+3*time.Second {
 					t.Errorf("member %d: done (%v) after %v", member, err, time.Since(begin))
 				}

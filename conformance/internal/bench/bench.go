@@ -148,7 +148,7 @@ func (b *Bench) Ensure(ctx context.Context, change func(*broker.Entity)) (broker
 		b.Note("Retrying Ensure after: %v", err)
 		err = c.Ensure(ctx, e)
 	}
-	if errors.Is(err, broker.ErrUnsupported) && b.Target.WishLease && (change == nil || b.refusesPlain(ctx, c)) {
+	if errors.Is(err, broker.ErrUnsupported) && b.Target.WishLease && (change == nil || b.refusesPlainEntity(ctx, c)) {
 		// Don't wrap err: the probe would conclude that its own requested setting is
 		// unsupported.
 		return nil, fmt.Errorf("ensure %s: unsupported even with only the target's lease and none of the probe's settings: %v", e.Topic, err)
@@ -169,8 +169,8 @@ func (b *Bench) WithLease(e broker.Entity) broker.Entity {
 	return e
 }
 
-// refusesPlain reports whether Ensure refuses an entity even without the probe's settings.
-func (b *Bench) refusesPlain(ctx context.Context, c broker.Conn) bool {
+// refusesPlainEntity reports whether Ensure refuses an entity even without the probe's settings.
+func (b *Bench) refusesPlainEntity(ctx context.Context, c broker.Conn) bool {
 	e := b.WithLease(EntityOf(b.Instance, b.Name+"plain"))
 	err := c.Ensure(ctx, e)
 	if err == nil {
@@ -200,9 +200,9 @@ func (b *Bench) Receiver(ctx context.Context, c broker.Conn) (broker.Receiver, e
 // deletes the entities. A failure is noted in the evidence and does not change an answer.
 func (b *Bench) close() {
 	b.mu.Lock()
-	workers, conns, ensured, others, mends := b.workers, b.conns, b.ensured, b.others, b.repairs
+	workers, conns, ensured, others, repairs := b.workers, b.conns, b.ensured, b.others, b.repairs
 	b.mu.Unlock()
-	for _, mend := range mends {
+	for _, mend := range repairs {
 		if err := mend(); err != nil {
 			b.Note("cleanup: %v", err)
 		}

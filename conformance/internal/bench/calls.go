@@ -17,7 +17,7 @@ import (
 func (b *Bench) Publish(ctx context.Context, p broker.Publisher, ms ...broker.Message) []broker.Receipt {
 	for i := range ms {
 		b.History.Record(report.Event{Actor: report.Producer, Kind: history.Publish, ID: ms[i].ID, Copy: ms[i].Copy, Key: ms[i].Key, Holder: b.nameOf("producer", p),
-			Note: described(&ms[i])})
+			Note: describeMessage(&ms[i])})
 	}
 	rs, _ := p.Publish(ctx, ms...)
 	for i := range rs {
@@ -99,8 +99,8 @@ func (b *Bench) nameOf(what string, end any) string {
 	return name
 }
 
-// described summarises a message's size, key and copy for the history.
-func described(m *broker.Message) string {
+// describeMessage summarises a message's size, key and copy for the history.
+func describeMessage(m *broker.Message) string {
 	note := fmt.Sprintf("%d bytes", len(m.Body))
 	if m.Key != "" {
 		note += fmt.Sprintf(", key %q", m.Key)
@@ -201,7 +201,7 @@ func (b *Bench) ReceiveN(ctx context.Context, r broker.Receiver, n int) ([]broke
 			return nil, err
 		}
 		if len(more) == 0 {
-			return nil, fmt.Errorf("receive: only %d of %s arrived", len(ds), Amount(n, "message", "messages"))
+			return nil, fmt.Errorf("receive: only %d of %s arrived", len(ds), FormatCount(n, "message", "messages"))
 		}
 		ds = append(ds, more...)
 	}

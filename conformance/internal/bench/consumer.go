@@ -178,9 +178,9 @@ func (w *Process) End() {
 	}
 }
 
-// modelled simulates a consumer in this process. Killing or freezing it only means that the
-// probe stops using it.
-type modelled struct {
+// simulatedConsumer simulates a consumer in this process. Killing or freezing it only means that
+// the probe stops using it.
+type simulatedConsumer struct {
 	bench *Bench
 	name  string
 	r     broker.Receiver
@@ -205,7 +205,7 @@ func (b *Bench) ModelledConsumer(ctx context.Context, name string, unfenced bool
 		return nil, err
 	}
 	b.Note("%s is simulated in the suite's own process. Killing or freezing it only means that the probe stops using it.", name)
-	m := &modelled{bench: b, name: name, r: r}
+	m := &simulatedConsumer{bench: b, name: name, r: r}
 	if len(b.Stores) > 0 {
 		if m.store, err = b.StartWorker(ctx, name+"'s stores", worker.Spec{}); err != nil {
 			return nil, err
@@ -214,28 +214,30 @@ func (b *Bench) ModelledConsumer(ctx context.Context, name string, unfenced bool
 	return m, nil
 }
 
-func (m *modelled) Receive(ctx context.Context) (string, error) {
+func (m *simulatedConsumer) Receive(ctx context.Context) (string, error) {
 	d, err := m.bench.MustReceive(ctx, m.r)
 	m.d = d
 	return d.ID, err
 }
 
-func (m *modelled) Effect(context.Context) error {
+func (m *simulatedConsumer) Effect(context.Context) error {
 	m.bench.Effect(m.d.ID, m.name)
 	return nil
 }
 
-func (m *modelled) Ack(ctx context.Context) (broker.Outcome, error) { return m.Settle(ctx, broker.Ack) }
+func (m *simulatedConsumer) Ack(ctx context.Context) (broker.Outcome, error) {
+	return m.Settle(ctx, broker.Ack)
+}
 
-func (m *modelled) Settle(ctx context.Context, a broker.Action) (broker.Outcome, error) {
+func (m *simulatedConsumer) Settle(ctx context.Context, a broker.Action) (broker.Outcome, error) {
 	return m.bench.Settle(ctx, m.r, &m.d, a, 0), nil
 }
 
-func (m *modelled) Kill() { m.stopped("kill", (*Process).Kill) }
+func (m *simulatedConsumer) Kill() { m.simulateSignal("kill", (*Process).Kill) }
 
-func (m *modelled) Freeze() { m.stopped("freeze", (*Process).Freeze) }
+func (m *simulatedConsumer) Freeze() { m.simulateSignal("freeze", (*Process).Freeze) }
 
-func (m *modelled) Thaw() { m.stopped("thaw", (*Process).Thaw) }
+func (m *simulatedConsumer) Thaw() { m.simulateSignal("thaw", (*Process).Thaw) }
 
 func (w *Process) Reach(ctx context.Context, step target.Step) error {
 	if len(w.bench.Stores) == 0 {
@@ -263,7 +265,7 @@ func (w *Process) Finish(ctx context.Context) error {
 	return err
 }
 
-func (m *modelled) Reach(ctx context.Context, step target.Step) error {
+func (m *simulatedConsumer) Reach(ctx context.Context, step target.Step) error {
 	if m.store == nil {
 		return nil
 	}
@@ -277,19 +279,19 @@ func (m *modelled) Reach(ctx context.Context, step target.Step) error {
 	return m.store.Reach(ctx, step)
 }
 
-func (m *modelled) Finish(ctx context.Context) error {
+func (m *simulatedConsumer) Finish(ctx context.Context) error {
 	if m.store == nil {
 		return nil
 	}
 	return m.store.Finish(ctx)
 }
 
-// stopped records a simulated kill, freeze or thaw in the history. A simulated consumer calls
-// its dedup stores from a real child process, m.store. If it has that process, signal is applied
-// to it.
-func (m *modelled) stopped(how string, process func(*Process)) {
+// simulateSignal records a simulated kill, freeze or thaw in the history. A simulated consumer
+// calls its dedup stores from a real child process, m.store. If it has that process, signal is
+// applied to it.
+func (m *simulatedConsumer) simulateSignal(how string, signal func(*Process)) {
 	m.bench.History.Add(report.Consumer, how, "", "%s, modelled", m.name)
 	if m.store != nil {
-		process(m.store)
+		signal(m.store)
 	}
 }

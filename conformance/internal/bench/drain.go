@@ -26,7 +26,7 @@ func (b *Bench) Copies(ctx context.Context, p broker.Publisher, r broker.Receive
 // find the end, it publishes a sentinel message, which it doesn't pass to each. After the
 // sentinel, Drain waits longer for further messages as long as complete returns false.
 func (b *Bench) Drain(ctx context.Context, p broker.Publisher, r broker.Receiver, each func(d *broker.Delivery), complete func() bool) error {
-	last, came, others := b.Message(), false, 0
+	last, sentinelArrived, others := b.Message(), false, 0
 	if _, err := b.MustPublish(ctx, p, last); err != nil {
 		return err
 	}
@@ -43,9 +43,9 @@ func (b *Bench) Drain(ctx context.Context, p broker.Publisher, r broker.Receiver
 	for {
 		within := time.Until(deadline)
 		switch {
-		case came && complete():
+		case sentinelArrived && complete():
 			within = min(within, after)
-		case came:
+		case sentinelArrived:
 			within = min(within, max(2*b.Patience(), 4*slowest))
 		}
 		if within <= 0 { // stop even if the broker redelivers forever
@@ -70,14 +70,14 @@ func (b *Bench) Drain(ctx context.Context, p broker.Publisher, r broker.Receiver
 				seen[ds[i].ID], deadline = true, time.Now().Add(limit)
 			}
 			if ds[i].ID == last.ID {
-				came = true
+				sentinelArrived = true
 				continue
 			}
 			others++
 			each(&ds[i])
 		}
 	}
-	if !came {
+	if !sentinelArrived {
 		return fmt.Errorf("the sentinel message %q, which marks the end of the queue, never arrived; other deliveries: %d", last.ID, others)
 	}
 	return nil

@@ -58,8 +58,8 @@ func AnswerForCount(n int) boundary.Answer {
 	return boundary.Twice
 }
 
-// Often formats a count as "once", "twice" and so on.
-func Often(n int) string {
+// FormatTimes formats a count as "once", "twice" and so on.
+func FormatTimes(n int) string {
 	switch n {
 	case 0:
 		return "not at all"
@@ -71,17 +71,17 @@ func Often(n int) string {
 	return fmt.Sprintf("%d times", n)
 }
 
-// Amount formats n with the singular or the plural noun.
-func Amount(n int, one, many string) string {
+// FormatCount formats n with the singular or the plural noun.
+func FormatCount(n int, one, many string) string {
 	if n == 1 {
 		return "1 " + one
 	}
 	return fmt.Sprintf("%d %s", n, many)
 }
 
-// lostFor is how long a restarted broker must report a topic or subscription as missing
+// notFoundGrace is how long a restarted broker must report a topic or subscription as missing
 // before it counts as lost. The broker may still be loading it from disk.
-const lostFor = 5 * time.Second
+const notFoundGrace = 5 * time.Second
 
 // Reopen closes old, whose receiver may still have messages assigned to it, and opens a
 // publisher and a receiver on a new connection. It retries while the broker restarts.
@@ -103,8 +103,8 @@ func (b *Bench) Reopen(ctx context.Context, old Endpoints) (Endpoints, error) {
 			gone = time.Time{}
 		case gone.IsZero():
 			gone = time.Now()
-		case time.Since(gone) > lostFor:
-			return Endpoints{}, fmt.Errorf("reopen: the topic or subscription is still missing after %s: %w", lostFor, err)
+		case time.Since(gone) > notFoundGrace:
+			return Endpoints{}, fmt.Errorf("reopen: the topic or subscription is still missing after %s: %w", notFoundGrace, err)
 		}
 		if !sleep.For(ctx, 50*time.Millisecond) {
 			return Endpoints{}, fmt.Errorf("reopen: %w", err)
@@ -224,10 +224,10 @@ func (b *Bench) Overtake(ctx context.Context, next broker.Receiver, lease time.D
 // another consumer.
 var ErrNotOvertaken = errors.New("the frozen consumer's message was never redelivered to another consumer")
 
-// waitable is the longest lease that Redeliveries waits for in real time. With longer
+// maxWaitedLease is the longest lease that Redeliveries waits for in real time. With longer
 // leases it only reconnects, which is enough on a broker that releases a closed
 // connection's messages at once.
-const waitable = 3 * time.Second
+const maxWaitedLease = 3 * time.Second
 
 // Redeliveries finds the messages that the broker still considers unsettled, and returns how
 // often each ID is delivered. It first publishes and receives a sentinel message, which gives
@@ -249,7 +249,7 @@ func (b *Bench) Redeliveries(ctx context.Context, e Endpoints, lease time.Durati
 		}
 		again[d.ID]++
 	}
-	if b.Instance.Advance != nil || lease > 0 && lease <= waitable {
+	if b.Instance.Advance != nil || lease > 0 && lease <= maxWaitedLease {
 		if err := b.Wait(ctx, lease+Slack(lease)); err != nil {
 			return nil, err
 		}

@@ -28,21 +28,21 @@ func (b *Bench) Cut(op target.FaultOp) (target.Injection, error) {
 	if n == 0 {
 		return nil, errors.New("cut the connections: no connection was open")
 	}
-	b.History.Add(report.Fault, "fault", "", "%s to the broker cut", Amount(n, "connection", "connections"))
-	return wereCut(n), nil
+	b.History.Add(report.Fault, "fault", "", "%s to the broker cut", FormatCount(n, "connection", "connections"))
+	return cutConnections(n), nil
 }
 
-// wereCut is an Injection for connections that have already been cut. Its value is their
+// cutConnections is an Injection for connections that have already been cut. Its value is their
 // number.
-type wereCut int
+type cutConnections int
 
-func (n wereCut) Hits() int { return int(n) }
+func (n cutConnections) Hits() int { return int(n) }
 
-func (wereCut) Applied() int { return 0 }
+func (cutConnections) Applied() int { return 0 }
 
-func (wereCut) Remove() {}
+func (cutConnections) Remove() {}
 
-func (wereCut) WaitApplied(context.Context) error {
+func (cutConnections) WaitApplied(context.Context) error {
 	return errors.New("connections were cut; it is not known which requests the broker had applied")
 }
 
@@ -102,18 +102,18 @@ func (b *Bench) Applied(ctx context.Context, i target.Injection) error {
 // which happens when all of them have called Restart.
 func (b *Bench) Restart(ctx context.Context) error {
 	b.History.Add(report.Broker, "restart", "", "clean stop and start")
-	return b.barrier.do(ctx, func() error { return b.Repair(ctx, b.Instance.Restart)() })
+	return b.barrier.arrive(ctx, func() error { return b.Repair(ctx, b.Instance.Restart)() })
 }
 
 // Kill kills the broker and starts it again.
 func (b *Bench) Kill(ctx context.Context) error {
 	b.History.Add(report.Broker, "kill", "", "killed and started again")
-	return b.barrier.do(ctx, func() error { return b.Repair(ctx, b.Instance.Kill)() })
+	return b.barrier.arrive(ctx, func() error { return b.Repair(ctx, b.Instance.Kill)() })
 }
 
 // Others waits until the other probes are ready for a shared Restart or Kill. Call it
 // before a step that must come right before the restart.
-func (b *Bench) Others(ctx context.Context) error { return b.barrier.others(ctx) }
+func (b *Bench) Others(ctx context.Context) error { return b.barrier.awaitOthers(ctx) }
 
 // repairWithin is the timeout of a repair. Restarting a cluster on a busy machine can
 // take over a minute and a half.

@@ -25,9 +25,9 @@ func (b *Bench) Results() (map[boundary.Claim]Finding, report.Evidence) {
 	return maps.Clone(b.findings), evidence
 }
 
-// concluded returns a probe's final error. If ctx has ended, it discards the findings, because
+// finalError returns a probe's final error. If ctx has ended, it discards the findings, because
 // the probe may have mistaken its own timeout for a missing response or message.
-func (b *Bench) concluded(ctx context.Context, err error) error {
+func (b *Bench) finalError(ctx context.Context, err error) error {
 	if ctx.Err() == nil {
 		return err
 	}
@@ -37,11 +37,11 @@ func (b *Bench) concluded(ctx context.Context, err error) error {
 	if err == nil {
 		return context.Cause(ctx)
 	}
-	return expand(ctx, err)
+	return withContextCause(ctx, err)
 }
 
-// expand adds the context's cause to err if the context has ended.
-func expand(ctx context.Context, err error) error {
+// withContextCause adds the context's cause to err if the context has ended.
+func withContextCause(ctx context.Context, err error) error {
 	if err != nil && ctx.Err() != nil && !errors.Is(err, context.Cause(ctx)) {
 		return fmt.Errorf("%w: %w", err, context.Cause(ctx))
 	}
@@ -124,10 +124,10 @@ func (b *Bench) RunProbe(ctx context.Context, needs Need, claims []boundary.Clai
 		select {
 		case err = <-done:
 		case <-time.After(10 * time.Second):
-			return b.concluded(ctx, fmt.Errorf("the probe is still stuck 10 s after its context ended: %w", context.Cause(ctx)))
+			return b.finalError(ctx, fmt.Errorf("the probe is still stuck 10 s after its context ended: %w", context.Cause(ctx)))
 		}
 	}
-	err = b.concluded(ctx, err)
+	err = b.finalError(ctx, err)
 	// If the timeout is shorter than four leases or sessions, which a probe may have to wait
 	// for, suggest a longer one.
 	if held := max(b.Target.Lease, b.Target.Session); errors.Is(err, overdue) && b.Instance.Advance == nil && timeout < 4*held {

@@ -27,74 +27,74 @@ func MutantsOf(target string) []Mutant {
 }
 
 func brokerMutants() []Mutant {
-	return slices.Concat(txnMutantsOf(), inspectMutantsOf(), []Mutant{
+	return slices.Concat(brokerTxnMutants(), brokerInspectMutants(), []Mutant{
 		{"deletes-on-receipt", "sqs-standard", receiving, "It deletes a message as soon as it has received it.",
-			boundary.EffectCrashBefore, boundary.Lost, ackBefore()},
+			boundary.EffectCrashBefore, boundary.Lost, ackOnReceive()},
 		{"deletes-by-message-id", "sqs-standard", settling, "It stores receipt handles by message ID, so a late delete uses the new holder's handle.",
 			boundary.SettleStale, boundary.TakesEffect, settleByID()},
 		{"hands-out-last-first", "sqs-fifo", receiving, "It delivers the messages of a ReceiveMessage response in reverse order.",
-			boundary.DeliverOrderKey, boundary.None, mutation{receive: lastFirst()}},
+			boundary.DeliverOrderKey, boundary.None, mutation{receive: deliverNewestFirst()}},
 		{"ignores-failed-entries", "sqs-fifo", publishing, "It treats HTTP 200 from SendMessageBatch as success and ignores the failed entries.",
-			boundary.PublishBatchPartial, boundary.Smeared, mutation{publish: believeStatus}},
+			boundary.PublishBatchPartial, boundary.Smeared, mutation{publish: ignoreFailedEntries}},
 		{"takes-a-403-for-an-outage", "sqs-fifo", publishing, "It reports a refused signature as an outage of the broker.",
-			boundary.PublishUnauthorized, boundary.RefusedOtherwise, mutation{openPublisher: hideErrors, publish: downInstead}},
+			boundary.PublishUnauthorized, boundary.RefusedOtherwise, mutation{openPublisher: reportOpenErrorAsUnavailable, publish: reportUnauthorizedAsUnavailable}},
 		{"ignores-failed-deletes", "sqs-fifo", settling, "It treats HTTP 200 from DeleteMessageBatch as success, even for an expired receipt handle.",
-			boundary.VendorSettleStale, boundary.ClaimedDone, mutation{settle: lostAsDone}},
+			boundary.VendorSettleStale, boundary.ClaimedDone, mutation{settle: reportLeaseLostAsConfirmed}},
 		{"gives-up-on-an-expired-token", "pubsub", publishing, "It reports an expired token as a missing permission, which no caller retries.",
-			boundary.DeliverCredentialRenewal, boundary.Stops, mutation{publish: errorInstead(broker.ErrUnavailable, broker.ErrUnauthorized)}},
+			boundary.DeliverCredentialRenewal, boundary.Stops, mutation{publish: replaceError(broker.ErrUnavailable, broker.ErrUnauthorized)}},
 		{"gives-up-when-throttled", "pubsub", publishing, "It reports an exhausted quota as an invalid request, which no caller retries.",
-			boundary.DeliverQuota, boundary.Stops, mutation{publish: errorInstead(broker.ErrBusy, broker.ErrInvalid)}},
+			boundary.DeliverQuota, boundary.Stops, mutation{publish: replaceError(broker.ErrBusy, broker.ErrInvalid)}},
 		{"calls-an-ack-confirmed", "pubsub", settling, "It reports Confirmed for an ack without exactly-once delivery, which the service does not confirm.",
-			boundary.SettleAnswer, boundary.Confirmed, mutation{settle: stateInstead(broker.Sent, broker.Confirmed)}},
+			boundary.SettleAnswer, boundary.Confirmed, mutation{settle: replaceState(broker.Sent, broker.Confirmed)}},
 		{"swallows-the-ack-answer", "pubsub-exactly-once", settling, "It ignores the result that exactly-once delivery returns for each ack ID.",
 			boundary.VendorSettleStale, boundary.ClaimedDone, mutation{settle: swallowErrors}},
 		{"publishes-without-ordering-key", "pubsub-exactly-once-ordered", publishing, "It puts the key in an attribute and leaves the ordering key empty.",
-			boundary.DeliverOrderKey, boundary.UntilNack, mutation{publish: keyAside, receive: keyBack}},
+			boundary.DeliverOrderKey, boundary.UntilNack, mutation{publish: moveKeyToHeader, receive: restoreKeyFromHeader}},
 		{"receives-and-deletes", "servicebus-queue", receiving, "It uses receive-and-delete mode.",
-			boundary.EffectCrashBefore, boundary.Lost, ackBefore()},
+			boundary.EffectCrashBefore, boundary.Lost, ackOnReceive()},
 		{"completes-by-the-newest-lock", "servicebus-queue", settling, "It stores lock tokens by message ID, so a late Complete uses the new holder's lock.",
 			boundary.VendorSettleStale, boundary.TakesEffect, settleByID()},
 		{"renews-the-message-lock", "servicebus-sessions", settling, "It renews the message's lock instead of the session's.",
-			boundary.DeliverLeaseExtend, boundary.Ignored, mutation{settle: extendNothing}},
+			boundary.DeliverLeaseExtend, boundary.Ignored, mutation{settle: dropExtends}},
 		{"takes-a-returned-message-for-stored", "rabbitmq-quorum", publishing, "It reads a message's confirm and ignores the basic.return before it.",
-			boundary.PublishUnroutable, boundary.Lost, mutation{publish: believeConfirm}},
+			boundary.PublishUnroutable, boundary.Lost, mutation{publish: reportUnroutableAsStored}},
 		{"takes-a-nack-for-refused", "rabbitmq-classic", publishing, "It reports a basic.nack as Refused, although only one queue may be full while others stored the message.",
-			boundary.PublishPartialRoute, boundary.ClaimedRefused, mutation{publish: nackRefuses}},
+			boundary.PublishPartialRoute, boundary.ClaimedRefused, mutation{publish: reportNackAsRefused}},
 		{"publishes-without-confirms", "rabbitmq-quorum", publishing, "It reports Stored as soon as the frame is written.",
-			boundary.PublishHalfOpen, boundary.Guessed, mutation{publish: publishUnseen}},
+			boundary.PublishHalfOpen, boundary.Guessed, mutation{publish: publishWithoutWaiting}},
 		{"acks-with-multiple", "rabbitmq-classic", settling, "It sets multiple in an ack, which then covers every lower delivery tag of the channel.",
 			boundary.DeliverClose, boundary.Never, ackMultiple()},
 		{"acks-by-tag-alone", "rabbitmq-classic", settling, "It stores the delivery tag without its channel, so after a reconnect it acks another delivery.",
 			boundary.SettleAfterReconnect, boundary.ClaimedDone, settleByTag()},
 		{"consumes-with-no-ack", "rabbitmq-classic", receiving, "It consumes with no-ack, so that a message is settled as it is sent.",
-			boundary.DeliverClose, boundary.Never, ackBefore()},
+			boundary.DeliverClose, boundary.Never, ackOnReceive()},
 		{"ignores-the-start-offset", "rabbitmq-stream", receiving, "It resumes from the stored offset and ignores the requested one.",
 			boundary.EffectRewind, boundary.Once, mutation{receiverOptions: ignoreStart}},
 		{"acks-without-waiting", "nats", settling, "It sends +ACK without requesting a reply and reports Confirmed.",
-			boundary.SettleLostRequest, boundary.ClaimedDone, mutation{settle: settleUnseen}},
+			boundary.SettleLostRequest, boundary.ClaimedDone, mutation{settle: settleWithoutWaiting}},
 		{"confirms-in-silence", "nats", settling, "It reports Confirmed when the context ends before the reply.",
-			boundary.SettleHalfOpen, boundary.Guessed, mutation{settle: confirmAtEnd}},
+			boundary.SettleHalfOpen, boundary.Guessed, mutation{settle: confirmWhenCancelled}},
 		{"drops-late-messages", "kafka-share", receiving, "It drops messages that arrive after the Receive that requested them has ended.",
-			boundary.DeliverSlow, boundary.Stuck, mutation{receive: strand()}},
+			boundary.DeliverSlow, boundary.Stuck, mutation{receive: dropLateMessages()}},
 		{"ignores-the-duplicate-flag", "nats", publishing, "It ignores the duplicate flag of the PubAck.",
 			boundary.PublishDedupVerdict, boundary.Accepted, mutation{publish: hideDuplicates}},
 		{"pulls-without-a-deadline", "nats", receiving, "Its pull doesn't end with the caller's context.",
-			boundary.DeliverHalfOpen, boundary.Stuck, mutation{receive: hearNothing}},
+			boundary.DeliverHalfOpen, boundary.Stuck, mutation{receive: receiveIgnoringContext}},
 		{"commits-past-the-unsettled", "kafka-group", settling, "It commits past an acked record even if earlier records are unsettled.",
 			boundary.DeliverClose, boundary.Never, ackMultiple()},
 		{"commits-as-it-polls", "kafka-group", receiving, "It commits the position of its last poll on Close, as auto-commit does.",
 			boundary.DeliverClose, boundary.Never, ackOnClose()},
 		{"takes-a-lost-partition-for-done", "kafka-group", settling, "It reports Confirmed after the group's generation has changed.",
-			boundary.FenceRebalance, boundary.ClaimedDone, keepOpen()},
+			boundary.FenceRebalance, boundary.ClaimedDone, ignoreRevocation()},
 		{"acknowledges-with-the-next-poll", "kafka-share", receiving, "It polls in implicit mode, which accepts all records of the previous poll.",
 			boundary.SettleAfterReconnect, boundary.ClaimedLost, ackOnPoll()},
 		{"publishes-with-acks-0", "kafka-share", publishing, "It produces with acks=0, and reports Stored as soon as the request is sent.",
-			boundary.PublishHalfOpen, boundary.Guessed, mutation{publish: publishUnseen}},
+			boundary.PublishHalfOpen, boundary.Guessed, mutation{publish: publishWithoutWaiting}},
 	})
 }
 
-// downInstead reports an unauthorised publish as ErrUnavailable.
-func downInstead(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
+// reportUnauthorizedAsUnavailable reports an unauthorised publish as ErrUnavailable.
+func reportUnauthorizedAsUnavailable(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
 	next.Publish(ctx, ms, rs)
 	for i := range rs {
 		if errors.Is(rs[i].Err, broker.ErrUnauthorized) {
@@ -103,8 +103,8 @@ func downInstead(ctx context.Context, next driver.Publisher, ms []broker.Message
 	}
 }
 
-// believeConfirm reports Stored for a message that was returned as unroutable.
-func believeConfirm(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
+// reportUnroutableAsStored reports Stored for a message that was returned as unroutable.
+func reportUnroutableAsStored(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
 	next.Publish(ctx, ms, rs)
 	for i := range rs {
 		if errors.Is(rs[i].Err, broker.ErrUnroutable) {
@@ -113,9 +113,9 @@ func believeConfirm(ctx context.Context, next driver.Publisher, ms []broker.Mess
 	}
 }
 
-// nackRefuses changes the verdict of a publish that the broker nacked from Unknown to Refused.
-// If the context has ended, there was no response, and the verdict stays Unknown.
-func nackRefuses(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
+// reportNackAsRefused changes the verdict of a publish that the broker nacked from Unknown to
+// Refused. If the context has ended, there was no response, and the verdict stays Unknown.
+func reportNackAsRefused(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
 	next.Publish(ctx, ms, rs)
 	for i := range rs {
 		if rs[i].Verdict == broker.Unknown && ctx.Err() == nil {
@@ -124,23 +124,23 @@ func nackRefuses(ctx context.Context, next driver.Publisher, ms []broker.Message
 	}
 }
 
-// besideKey is the header in which keyAside carries a message's key.
-const besideKey = "app-key"
+// keyHeader is the header in which moveKeyToHeader carries a message's key.
+const keyHeader = "app-key"
 
-// keyAside moves each message's key into a header.
-func keyAside(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
-	changing(func(m *broker.Message) {
-		m.Headers = append(slices.Clone(m.Headers), broker.Header{Key: besideKey, Value: m.Key})
+// moveKeyToHeader moves each message's key into a header.
+func moveKeyToHeader(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
+	changeMessages(func(m *broker.Message) {
+		m.Headers = append(slices.Clone(m.Headers), broker.Header{Key: keyHeader, Value: m.Key})
 		m.Key = ""
 	})(ctx, next, ms, rs)
 }
 
-// keyBack restores the keys that keyAside moved.
-func keyBack(ctx context.Context, next driver.Receiver, max int, out *driver.Batch) error {
+// restoreKeyFromHeader restores the keys that moveKeyToHeader moved.
+func restoreKeyFromHeader(ctx context.Context, next driver.Receiver, max int, out *driver.Batch) error {
 	err := next.Receive(ctx, max, out)
 	for i := range out.Len() {
 		d := out.At(i)
-		if last := len(d.Headers) - 1; last >= 0 && d.Headers[last].Key == besideKey {
+		if last := len(d.Headers) - 1; last >= 0 && d.Headers[last].Key == keyHeader {
 			d.Key, d.Headers = d.Headers[last].Value, d.Headers[:last]
 		}
 	}

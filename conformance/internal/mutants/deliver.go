@@ -14,8 +14,8 @@ import (
 // bodyAsText replaces invalid UTF-8 in the body, like an adapter that sends JSON.
 func bodyAsText(m *broker.Message) { m.Body = []byte(strings.ToValidUTF8(string(m.Body), "\uFFFD")) }
 
-// dropRepeats keeps only the first header of each name, like an adapter that uses a map.
-func dropRepeats(ctx context.Context, next driver.Receiver, max int, out *driver.Batch) error {
+// dropRepeatedHeaders keeps only the first header of each name, like an adapter that uses a map.
+func dropRepeatedHeaders(ctx context.Context, next driver.Receiver, max int, out *driver.Batch) error {
 	err := next.Receive(ctx, max, out)
 	for i := range out.Len() {
 		d := out.At(i)
@@ -58,8 +58,8 @@ func ackDeadLetters(ctx context.Context, next driver.Receiver, ops []driver.Op) 
 	next.Settle(ctx, ops)
 }
 
-// leak replaces Close. It neither closes the receiver nor releases its messages.
-func leak(context.Context, driver.Receiver) error { return nil }
+// skipClose replaces Close. It neither closes the receiver nor releases its messages.
+func skipClose(context.Context, driver.Receiver) error { return nil }
 
 // forgetAttempts reports every delivery as the first attempt.
 func forgetAttempts(ctx context.Context, next driver.Receiver, max int, out *driver.Batch) error {
@@ -70,8 +70,8 @@ func forgetAttempts(ctx context.Context, next driver.Receiver, max int, out *dri
 	return err
 }
 
-// countHere counts deliveries per receiver, and ignores the broker's count.
-func countHere() func(context.Context, driver.Receiver, int, *driver.Batch) error {
+// countAttemptsLocally counts deliveries per receiver, and ignores the broker's count.
+func countAttemptsLocally() func(context.Context, driver.Receiver, int, *driver.Batch) error {
 	type seen struct {
 		r  driver.Receiver
 		id string
@@ -91,10 +91,10 @@ func countHere() func(context.Context, driver.Receiver, int, *driver.Batch) erro
 	}
 }
 
-// lastFirst fetches a few extra messages and returns the newest first.
-func lastFirst() func(context.Context, driver.Receiver, int, *driver.Batch) error {
+// deliverNewestFirst fetches a few extra messages and returns the newest first.
+func deliverNewestFirst() func(context.Context, driver.Receiver, int, *driver.Batch) error {
 	var mu sync.Mutex
-	stacks := map[driver.Receiver][]hand{}
+	stacks := map[driver.Receiver][]heldDelivery{}
 	return func(ctx context.Context, next driver.Receiver, max int, out *driver.Batch) error {
 		mu.Lock()
 		stack := stacks[next]
@@ -105,10 +105,10 @@ func lastFirst() func(context.Context, driver.Receiver, int, *driver.Batch) erro
 			if err := next.Receive(ctx, max+3, &all); err != nil {
 				return err
 			}
-			stack = hands(&all)
+			stack = heldDeliveries(&all)
 		}
 		for range min(max, len(stack)) {
-			stack[len(stack)-1].add(out)
+			stack[len(stack)-1].appendTo(out)
 			stack = stack[:len(stack)-1]
 		}
 		mu.Lock()
@@ -118,9 +118,9 @@ func lastFirst() func(context.Context, driver.Receiver, int, *driver.Batch) erro
 	}
 }
 
-// strand returns a Receive that leaves its request running when the caller's context ends.
-// Messages that the request returns later are dropped.
-func strand() func(context.Context, driver.Receiver, int, *driver.Batch) error {
+// dropLateMessages returns a Receive that leaves its request running when the caller's context
+// ends. Messages that the request returns later are dropped.
+func dropLateMessages() func(context.Context, driver.Receiver, int, *driver.Batch) error {
 	var mu sync.Mutex
 	asking := map[driver.Receiver]chan struct{}{}
 	return func(ctx context.Context, next driver.Receiver, max int, out *driver.Batch) error {
@@ -148,8 +148,8 @@ func strand() func(context.Context, driver.Receiver, int, *driver.Batch) error {
 		}()
 		select {
 		case <-done:
-			for _, h := range hands(&all) {
-				h.add(out)
+			for _, h := range heldDeliveries(&all) {
+				h.appendTo(out)
 			}
 			return err
 		case <-ctx.Done():
@@ -161,8 +161,8 @@ func strand() func(context.Context, driver.Receiver, int, *driver.Batch) error {
 	}
 }
 
-// hearNothing ignores the caller's context in Receive, and retries after ErrUnavailable.
-func hearNothing(ctx context.Context, next driver.Receiver, max int, out *driver.Batch) error {
+// receiveIgnoringContext ignores the caller's context in Receive, and retries after ErrUnavailable.
+func receiveIgnoringContext(ctx context.Context, next driver.Receiver, max int, out *driver.Batch) error {
 	for {
 		if err := next.Receive(context.WithoutCancel(ctx), max, out); !errors.Is(err, broker.ErrUnavailable) {
 			return err

@@ -18,8 +18,8 @@ func swallowPublishErrors(ctx context.Context, next driver.Publisher, ms []broke
 	}
 }
 
-// changing returns a publish function that applies change to a copy of each message.
-func changing(change func(m *broker.Message)) func(context.Context, driver.Publisher, []broker.Message, []broker.Receipt) {
+// changeMessages returns a publish function that applies change to a copy of each message.
+func changeMessages(change func(m *broker.Message)) func(context.Context, driver.Publisher, []broker.Message, []broker.Receipt) {
 	return func(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
 		own := make([]broker.Message, len(ms))
 		copy(own, ms)
@@ -30,11 +30,11 @@ func changing(change func(m *broker.Message)) func(context.Context, driver.Publi
 	}
 }
 
-// cutID truncates the ID to 128 bytes.
-func cutID(m *broker.Message) { m.ID = m.ID[:min(len(m.ID), 128)] }
+// truncateID truncates the ID to 128 bytes.
+func truncateID(m *broker.Message) { m.ID = m.ID[:min(len(m.ID), 128)] }
 
-// foldID trims and lowercases the ID, and replaces invalid UTF-8.
-func foldID(m *broker.Message) {
+// normalizeID trims and lowercases the ID, and replaces invalid UTF-8.
+func normalizeID(m *broker.Message) {
 	m.ID = strings.ToValidUTF8(strings.ToLower(strings.TrimSpace(m.ID)), "\ufffd")
 }
 

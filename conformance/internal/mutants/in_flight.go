@@ -12,70 +12,70 @@ import (
 // The mutants in this file settle the wrong delivery, or settle a delivery at the wrong time.
 // Each keeps its own list of the deliveries in flight.
 
-// hand is a delivery in flight and the token that settles it.
-type hand struct {
+// heldDelivery is a delivery in flight and the token that settles it.
+type heldDelivery struct {
 	d broker.Delivery
 	t driver.Token
 }
 
-// hands returns the deliveries of a batch with their tokens.
-func hands(from *driver.Batch) []hand {
-	hs := make([]hand, 0, from.Len())
+// heldDeliveries returns the deliveries of a batch with their tokens.
+func heldDeliveries(from *driver.Batch) []heldDelivery {
+	hs := make([]heldDelivery, 0, from.Len())
 	for i := range from.Len() {
-		hs = append(hs, hand{*from.At(i), *from.TokenAt(i)})
+		hs = append(hs, heldDelivery{*from.At(i), *from.TokenAt(i)})
 	}
 	return hs
 }
 
-func (h hand) add(to *driver.Batch) {
+func (h heldDelivery) appendTo(to *driver.Batch) {
 	d, t := to.Add()
 	*d, *t = h.d, h.t
 }
 
-// record lists each receiver's unsettled deliveries, in order.
-type record struct {
-	mu sync.Mutex
-	of map[driver.Receiver][]hand
+// inFlight lists each receiver's unsettled deliveries, in order.
+type inFlight struct {
+	mu         sync.Mutex
+	byReceiver map[driver.Receiver][]heldDelivery
 }
 
-func newRecord() *record { return &record{of: map[driver.Receiver][]hand{}} }
+func newInFlight() *inFlight { return &inFlight{byReceiver: map[driver.Receiver][]heldDelivery{}} }
 
 // receive calls Receive and records the deliveries.
-func (h *record) receive(ctx context.Context, next driver.Receiver, max int, out *driver.Batch) error {
+func (h *inFlight) receive(ctx context.Context, next driver.Receiver, max int, out *driver.Batch) error {
 	err := next.Receive(ctx, max, out)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.of[next] = append(h.of[next], hands(out)...)
+	h.byReceiver[next] = append(h.byReceiver[next], heldDeliveries(out)...)
 	return err
 }
 
 // take removes and returns those unsettled deliveries of r for which want returns true.
-func (h *record) take(r driver.Receiver, want func(hand) bool) []hand {
+func (h *inFlight) take(r driver.Receiver, want func(heldDelivery) bool) []heldDelivery {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	var taken, left []hand
-	for _, x := range h.of[r] {
+	var taken, left []heldDelivery
+	for _, x := range h.byReceiver[r] {
 		if want(x) {
 			taken = append(taken, x)
 		} else {
 			left = append(left, x)
 		}
 	}
-	h.of[r] = left
+	h.byReceiver[r] = left
 	return taken
 }
 
 // drop removes the deliveries that ops settle.
-func (h *record) drop(r driver.Receiver, ops []driver.Op) {
+func (h *inFlight) drop(r driver.Receiver, ops []driver.Op) {
 	for i := range ops {
-		h.take(r, func(x hand) bool { return x.d.ID == ops[i].Settlement.Delivery.ID })
+		h.take(r, func(x heldDelivery) bool { return x.d.ID == ops[i].Settlement.Delivery.ID })
 	}
 }
 
-func anything(hand) bool { return true }
+func anyDelivery(heldDelivery) bool { return true }
 
-// ackHands acks hs and ignores the outcomes.
-func ackHands(ctx context.Context, r driver.Receiver, hs []hand) {
+// ackDeliveries acks hs and ignores the outcomes.
+func ackDeliveries(ctx context.Context, r driver.Receiver, hs []heldDelivery) {
 	ops := make([]driver.Op, len(hs))
 	for i := range hs {
 		ops[i] = driver.Op{Settlement: &broker.Settlement{Delivery: &hs[i].d, Action: broker.Ack}, Token: &hs[i].t}
@@ -85,12 +85,12 @@ func ackHands(ctx context.Context, r driver.Receiver, hs []hand) {
 	}
 }
 
-// ackBefore acks each message on arrival, and confirms any later settle.
-func ackBefore() mutation {
+// ackOnReceive acks each message on arrival, and confirms any later settle.
+func ackOnReceive() mutation {
 	return mutation{
 		receive: func(ctx context.Context, next driver.Receiver, max int, out *driver.Batch) error {
 			err := next.Receive(ctx, max, out)
-			ackHands(context.WithoutCancel(ctx), next, hands(out))
+			ackDeliveries(context.WithoutCancel(ctx), next, heldDeliveries(out))
 			return err
 		},
 		settle: func(_ context.Context, _ driver.Receiver, ops []driver.Op) {
@@ -104,18 +104,18 @@ func ackBefore() mutation {
 // ackMultiple makes acks cumulative: each also acks the receiver's earlier deliveries
 // from the same partition.
 func ackMultiple() mutation {
-	h := newRecord()
+	h := newInFlight()
 	return mutation{
 		receive: h.receive,
 		settle: func(ctx context.Context, next driver.Receiver, ops []driver.Op) {
 			for i := range ops {
 				d, passed := ops[i].Settlement.Delivery, false
-				older := func(x hand) bool {
+				older := func(x heldDelivery) bool {
 					passed = passed || x.d.ID == d.ID
 					return !passed && x.d.Position.Partition == d.Position.Partition
 				}
 				if ops[i].Settlement.Action == broker.Ack {
-					ackHands(ctx, next, h.take(next, older))
+					ackDeliveries(ctx, next, h.take(next, older))
 				}
 				h.drop(next, ops[i:i+1])
 				next.Settle(ctx, ops[i:i+1])
@@ -126,10 +126,10 @@ func ackMultiple() mutation {
 
 // ackOnPoll acks all earlier unsettled deliveries at each Receive.
 func ackOnPoll() mutation {
-	h := newRecord()
+	h := newInFlight()
 	return mutation{
 		receive: func(ctx context.Context, next driver.Receiver, max int, out *driver.Batch) error {
-			ackHands(ctx, next, h.take(next, anything))
+			ackDeliveries(ctx, next, h.take(next, anyDelivery))
 			return h.receive(ctx, next, max, out)
 		},
 		settle: func(ctx context.Context, next driver.Receiver, ops []driver.Op) {
@@ -141,7 +141,7 @@ func ackOnPoll() mutation {
 
 // ackOnClose acks all unsettled deliveries when the receiver closes.
 func ackOnClose() mutation {
-	h := newRecord()
+	h := newInFlight()
 	return mutation{
 		receive: h.receive,
 		settle: func(ctx context.Context, next driver.Receiver, ops []driver.Op) {
@@ -149,7 +149,7 @@ func ackOnClose() mutation {
 			next.Settle(ctx, ops)
 		},
 		close: func(ctx context.Context, next driver.Receiver) error {
-			ackHands(ctx, next, h.take(next, anything))
+			ackDeliveries(ctx, next, h.take(next, anyDelivery))
 			return next.Close(ctx)
 		},
 	}
@@ -227,9 +227,9 @@ func settleByTag() mutation {
 	}
 }
 
-// keepOpen keeps a delivery's handle valid after a rebalance has revoked its partition, and
+// ignoreRevocation keeps a delivery's handle valid after a rebalance has revoked its partition, and
 // reports Confirmed instead of LeaseLost.
-func keepOpen() mutation {
+func ignoreRevocation() mutation {
 	return mutation{
 		receive: func(ctx context.Context, next driver.Receiver, max int, out *driver.Batch) error {
 			err := next.Receive(ctx, max, out)
@@ -238,6 +238,6 @@ func keepOpen() mutation {
 			}
 			return err
 		},
-		settle: lostAsDone,
+		settle: reportLeaseLostAsConfirmed,
 	}
 }

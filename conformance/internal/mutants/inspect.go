@@ -46,9 +46,9 @@ func inspectMutants() []Mutant {
 	}
 }
 
-// inspectMutantsOf returns the inspection mutants that need a broker which retains acked
+// brokerInspectMutants returns the inspection mutants that need a broker which retains acked
 // messages.
-func inspectMutantsOf() []Mutant {
+func brokerInspectMutants() []Mutant {
 	return []Mutant{
 		{"replays-everything", "nats", inspecting, "It passes the replay's time in the wrong unit, so the whole history is delivered again.",
 			boundary.InspectReplay, boundary.Early, mutation{inspect: inspectMutation{replay: func(o *broker.ReplayOptions, next func() error) error {

@@ -11,27 +11,27 @@ import (
 
 // The mutants in this file misreport leases and nacks.
 
-// lie is the time that these mutants add to the real end of a lease.
-const lie = 10 * time.Second
+// leaseOverstatement is the time that these mutants add to the real end of a lease.
+const leaseOverstatement = 10 * time.Second
 
 // overstateLease reports a lease that ends later than the broker's.
 func overstateLease(ctx context.Context, next driver.Receiver, max int, out *driver.Batch) error {
 	err := next.Receive(ctx, max, out)
 	for i := range out.Len() {
-		out.At(i).Lease = out.At(i).Lease.Add(lie)
+		out.At(i).Lease = out.At(i).Lease.Add(leaseOverstatement)
 	}
 	return err
 }
 
-// extendNothing confirms an Extend with a later deadline, without sending it.
-func extendNothing(ctx context.Context, next driver.Receiver, ops []driver.Op) {
+// dropExtends confirms an Extend with a later deadline, without sending it.
+func dropExtends(ctx context.Context, next driver.Receiver, ops []driver.Op) {
 	for i := range ops {
 		s := ops[i].Settlement
 		if s.Action != broker.Extend {
 			next.Settle(ctx, ops[i:i+1])
 			continue
 		}
-		s.Outcome = broker.Outcome{State: broker.Confirmed, Lease: s.Delivery.Lease.Add(lie)}
+		s.Outcome = broker.Outcome{State: broker.Confirmed, Lease: s.Delivery.Lease.Add(leaseOverstatement)}
 	}
 }
 
@@ -40,7 +40,7 @@ func overstateExtend(ctx context.Context, next driver.Receiver, ops []driver.Op)
 	next.Settle(ctx, ops)
 	for i := range ops {
 		if s := ops[i].Settlement; s.Action == broker.Extend {
-			s.Outcome.Lease = s.Outcome.Lease.Add(lie)
+			s.Outcome.Lease = s.Outcome.Lease.Add(leaseOverstatement)
 		}
 	}
 }
@@ -49,20 +49,20 @@ func overstateExtend(ctx context.Context, next driver.Receiver, ops []driver.Op)
 // without sending them.
 func extendOnce() func(context.Context, driver.Receiver, []driver.Op) {
 	var mu sync.Mutex
-	told := map[*broker.Delivery]time.Time{}
+	reportedLease := map[*broker.Delivery]time.Time{}
 	return func(ctx context.Context, next driver.Receiver, ops []driver.Op) {
 		mu.Lock()
 		defer mu.Unlock()
 		for i := range ops {
 			s := ops[i].Settlement
-			if at, again := told[s.Delivery]; again && s.Action == broker.Extend {
+			if at, again := reportedLease[s.Delivery]; again && s.Action == broker.Extend {
 				at = at.Add(5 * time.Minute)
-				told[s.Delivery], s.Outcome = at, broker.Outcome{State: broker.Confirmed, Lease: at}
+				reportedLease[s.Delivery], s.Outcome = at, broker.Outcome{State: broker.Confirmed, Lease: at}
 				continue
 			}
 			next.Settle(ctx, ops[i:i+1])
 			if s.Action == broker.Extend {
-				told[s.Delivery] = s.Outcome.Lease
+				reportedLease[s.Delivery] = s.Outcome.Lease
 			}
 		}
 	}
@@ -72,7 +72,7 @@ func extendOnce() func(context.Context, driver.Receiver, []driver.Op) {
 // keeps running in the buffer.
 func prefetch() func(context.Context, driver.Receiver, int, *driver.Batch) error {
 	var mu sync.Mutex
-	ahead := map[driver.Receiver][]hand{}
+	ahead := map[driver.Receiver][]heldDelivery{}
 	return func(ctx context.Context, next driver.Receiver, max int, out *driver.Batch) error {
 		mu.Lock()
 		have := ahead[next]
@@ -83,11 +83,11 @@ func prefetch() func(context.Context, driver.Receiver, int, *driver.Batch) error
 			if err := next.Receive(ctx, max+1, &all); err != nil {
 				return err
 			}
-			have = hands(&all)
+			have = heldDeliveries(&all)
 		}
 		n := min(max, len(have))
 		for _, h := range have[:n] {
-			h.add(out)
+			h.appendTo(out)
 		}
 		mu.Lock()
 		defer mu.Unlock()
@@ -107,8 +107,8 @@ func dropNacks(ctx context.Context, next driver.Receiver, ops []driver.Op) {
 	}
 }
 
-// ackFirst confirms all acks of a batch, but sends only the first.
-func ackFirst(ctx context.Context, next driver.Receiver, ops []driver.Op) {
+// sendOnlyFirstAck confirms all acks of a batch, but sends only the first.
+func sendOnlyFirstAck(ctx context.Context, next driver.Receiver, ops []driver.Op) {
 	sent := false
 	for i := range ops {
 		if s := ops[i].Settlement; s.Action == broker.Ack && sent {

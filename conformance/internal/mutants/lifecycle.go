@@ -8,8 +8,8 @@ import (
 	"github.com/onceline/onceline/broker/driver"
 )
 
-// staleTopic refuses every publish once the publisher's topic has been deleted.
-func staleTopic() mutation {
+// keepStaleTopic refuses every publish once the publisher's topic has been deleted.
+func keepStaleTopic() mutation {
 	var stale atomic.Bool
 	return mutation{
 		openPublisher: func(ctx context.Context, next driver.Conn, topic string, o broker.PublisherOptions) (driver.Publisher, error) {
@@ -33,7 +33,7 @@ func staleTopic() mutation {
 // originals. It uses the publisher that was opened last.
 func republishOnClose() mutation {
 	var last atomic.Pointer[driver.Publisher]
-	h := newRecord()
+	h := newInFlight()
 	return mutation{
 		openPublisher: func(ctx context.Context, next driver.Conn, topic string, o broker.PublisherOptions) (driver.Publisher, error) {
 			p, err := next.OpenPublisher(ctx, topic, o)
@@ -49,20 +49,20 @@ func republishOnClose() mutation {
 		},
 		close: func(ctx context.Context, next driver.Receiver) error {
 			if p := last.Load(); p != nil {
-				held := h.take(next, anything)
+				held := h.take(next, anyDelivery)
 				for _, x := range held {
 					x.d.Copy = "released"
 					(*p).Publish(ctx, []broker.Message{x.d.Message}, make([]broker.Receipt, 1))
 				}
-				ackHands(ctx, next, held)
+				ackDeliveries(ctx, next, held)
 			}
 			return next.Close(ctx)
 		},
 	}
 }
 
-// smallDeadLetters fails to dead-letter a message whose body is larger than 64 KiB.
-func smallDeadLetters(ctx context.Context, next driver.Receiver, ops []driver.Op) {
+// refuseLargeDeadLetters fails to dead-letter a message whose body is larger than 64 KiB.
+func refuseLargeDeadLetters(ctx context.Context, next driver.Receiver, ops []driver.Op) {
 	for i := range ops {
 		if s := ops[i].Settlement; s.Action == broker.DeadLetter && len(s.Delivery.Body) > 64<<10 {
 			s.Outcome = broker.Outcome{Err: broker.Errorf(broker.ErrTooLarge, nil, "publish to the dead-letter topic")}

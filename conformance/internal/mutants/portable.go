@@ -12,7 +12,7 @@ func dropContentType(m *broker.Message) {
 	m.Headers = slices.DeleteFunc(slices.Clone(m.Headers), func(h broker.Header) bool { return h.Key == broker.HeaderContentType })
 }
 
-func ensureFirst(ctx context.Context, next driver.Conn, topic string, o broker.PublisherOptions) (driver.Publisher, error) {
+func ensureOnOpen(ctx context.Context, next driver.Conn, topic string, o broker.PublisherOptions) (driver.Publisher, error) {
 	if err := next.Ensure(ctx, broker.Entity{Topic: topic}); err != nil {
 		return nil, err
 	}

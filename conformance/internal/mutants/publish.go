@@ -14,8 +14,8 @@ import (
 
 // The mutants in this file publish incorrectly or misreport the outcome of a publish.
 
-// newIDs gives each publish attempt a different dedup ID, by changing Message.Copy.
-func newIDs() func(context.Context, driver.Publisher, []broker.Message, []broker.Receipt) {
+// newIDPerAttempt gives each publish attempt a different dedup ID, by changing Message.Copy.
+func newIDPerAttempt() func(context.Context, driver.Publisher, []broker.Message, []broker.Receipt) {
 	var mu sync.Mutex
 	n := 0
 	return func(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
@@ -50,15 +50,15 @@ func loseCopies(ctx context.Context, next driver.Publisher, ms []broker.Message,
 	next.Publish(ctx, own, rs)
 }
 
-// calledInstead returns a Publish that misreports one verdict. If a receipt's verdict equals
+// replaceVerdict returns a Publish that misreports one verdict. If a receipt's verdict equals
 // actual, it is replaced by reported.
-func calledInstead(is, said broker.Verdict) func(context.Context, driver.Publisher, []broker.Message, []broker.Receipt) {
+func replaceVerdict(actual, reported broker.Verdict) func(context.Context, driver.Publisher, []broker.Message, []broker.Receipt) {
 	return func(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
 		next.Publish(ctx, ms, rs)
 		for i := range rs {
-			if rs[i].Verdict == is {
-				rs[i].Verdict = said
-				if said.OK() {
+			if rs[i].Verdict == actual {
+				rs[i].Verdict = reported
+				if reported.OK() {
 					rs[i].Err = nil
 				}
 			}
@@ -66,21 +66,21 @@ func calledInstead(is, said broker.Verdict) func(context.Context, driver.Publish
 	}
 }
 
-// errorInstead returns a Publish that misreports one kind of error. If a receipt's error matches
+// replaceError returns a Publish that misreports one kind of error. If a receipt's error matches
 // actual, it is replaced by reported.
-func errorInstead(is, reported error) func(context.Context, driver.Publisher, []broker.Message, []broker.Receipt) {
+func replaceError(actual, reported error) func(context.Context, driver.Publisher, []broker.Message, []broker.Receipt) {
 	return func(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
 		next.Publish(ctx, ms, rs)
 		for i := range rs {
-			if errors.Is(rs[i].Err, is) {
+			if errors.Is(rs[i].Err, actual) {
 				rs[i].Err = broker.Errorf(reported, nil, "publish %q", ms[i].ID)
 			}
 		}
 	}
 }
 
-// backwards publishes a batch in reverse order.
-func backwards(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
+// reverseBatch publishes a batch in reverse order.
+func reverseBatch(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
 	own, answers := slices.Clone(ms), make([]broker.Receipt, len(ms))
 	slices.Reverse(own)
 	next.Publish(ctx, own, answers)
@@ -94,8 +94,8 @@ func longerWindow(l broker.Limits) broker.Limits {
 	return l
 }
 
-// smearRefusal reports Refused for a whole batch if one message is refused.
-func smearRefusal(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
+// refuseWholeBatch reports Refused for a whole batch if one message is refused.
+func refuseWholeBatch(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
 	next.Publish(ctx, ms, rs)
 	for i := range rs {
 		if rs[i].Verdict == broker.Refused {
@@ -107,9 +107,9 @@ func smearRefusal(ctx context.Context, next driver.Publisher, ms []broker.Messag
 	}
 }
 
-// believeStatus changes a batch's Refused receipts to Stored if any other message of the batch
-// succeeded. It imitates an adapter that ignores the response's list of failed entries.
-func believeStatus(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
+// ignoreFailedEntries changes a batch's Refused receipts to Stored if any other message of the
+// batch succeeded. It imitates an adapter that ignores the response's list of failed entries.
+func ignoreFailedEntries(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
 	next.Publish(ctx, ms, rs)
 	if !slices.ContainsFunc(rs, func(r broker.Receipt) bool { return r.Verdict.OK() }) {
 		return
@@ -121,8 +121,8 @@ func believeStatus(ctx context.Context, next driver.Publisher, ms []broker.Messa
 	}
 }
 
-// publishUnseen reports Stored without waiting for the response.
-func publishUnseen(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
+// publishWithoutWaiting reports Stored without waiting for the response.
+func publishWithoutWaiting(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
 	own := slices.Clone(ms)
 	for i := range own {
 		own[i].Body = slices.Clone(own[i].Body)
@@ -131,8 +131,8 @@ func publishUnseen(ctx context.Context, next driver.Publisher, ms []broker.Messa
 	go next.Publish(context.WithoutCancel(ctx), own, make([]broker.Receipt, len(own)))
 }
 
-// sameErrors reports every refusal as a plain ErrRefused.
-func sameErrors(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
+// dropErrorKinds reports every refusal as a plain ErrRefused.
+func dropErrorKinds(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
 	next.Publish(ctx, ms, rs)
 	for i := range rs {
 		if rs[i].Verdict == broker.Refused {
@@ -151,9 +151,9 @@ func emptyAsNull(m *broker.Message) {
 // keyInID makes the message's key part of its dedup ID.
 func keyInID(m *broker.Message) { m.Copy += m.Key }
 
-// idsOfSession makes each dedup ID specific to its publisher, as a per-producer sequence number
+// idsPerPublisher makes each dedup ID specific to its publisher, as a per-producer sequence number
 // would be.
-func idsOfSession() func(context.Context, driver.Publisher, []broker.Message, []broker.Receipt) {
+func idsPerPublisher() func(context.Context, driver.Publisher, []broker.Message, []broker.Receipt) {
 	var mu sync.Mutex
 	sessions := map[driver.Publisher]int{}
 	return func(ctx context.Context, next driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
@@ -164,7 +164,7 @@ func idsOfSession() func(context.Context, driver.Publisher, []broker.Message, []
 			sessions[next] = session
 		}
 		mu.Unlock()
-		changing(func(m *broker.Message) { m.Copy += fmt.Sprintf(" session %d", session) })(ctx, next, ms, rs)
+		changeMessages(func(m *broker.Message) { m.Copy += fmt.Sprintf(" session %d", session) })(ctx, next, ms, rs)
 	}
 }
 
@@ -172,7 +172,7 @@ func idsOfSession() func(context.Context, driver.Publisher, []broker.Message, []
 func idFromBody() mutation {
 	const carrier = "message-id"
 	return mutation{
-		publish: changing(func(m *broker.Message) {
+		publish: changeMessages(func(m *broker.Message) {
 			m.Headers = append(slices.Clone(m.Headers), broker.Header{Key: carrier, Value: m.ID})
 			m.ID = fmt.Sprintf("%x", sha256.Sum256(m.Body))
 		}),
@@ -189,16 +189,16 @@ func idFromBody() mutation {
 	}
 }
 
-// makeTopics creates a missing topic when a publisher opens.
-func makeTopics(ctx context.Context, next driver.Conn, topic string, o broker.PublisherOptions) (driver.Publisher, error) {
+// createMissingTopics creates a missing topic when a publisher opens.
+func createMissingTopics(ctx context.Context, next driver.Conn, topic string, o broker.PublisherOptions) (driver.Publisher, error) {
 	if err := next.Ensure(ctx, broker.Entity{Topic: topic}); err != nil {
 		return nil, err
 	}
 	return next.OpenPublisher(ctx, topic, o)
 }
 
-// hideErrors reports every error from OpenPublisher as ErrUnavailable.
-func hideErrors(ctx context.Context, next driver.Conn, topic string, o broker.PublisherOptions) (driver.Publisher, error) {
+// reportOpenErrorAsUnavailable reports every error from OpenPublisher as ErrUnavailable.
+func reportOpenErrorAsUnavailable(ctx context.Context, next driver.Conn, topic string, o broker.PublisherOptions) (driver.Publisher, error) {
 	p, err := next.OpenPublisher(ctx, topic, o)
 	if err != nil {
 		return nil, broker.Errorf(broker.ErrUnavailable, nil, "open a publisher for %s: %v", topic, err)

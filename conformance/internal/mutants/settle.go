@@ -49,8 +49,8 @@ func ackNacks(ctx context.Context, next driver.Receiver, ops []driver.Op) {
 	next.Settle(ctx, ops)
 }
 
-// unknownAsLost reports LeaseLost instead of Unknown.
-func unknownAsLost(ctx context.Context, next driver.Receiver, ops []driver.Op) {
+// reportUnknownAsLeaseLost reports LeaseLost instead of Unknown.
+func reportUnknownAsLeaseLost(ctx context.Context, next driver.Receiver, ops []driver.Op) {
 	next.Settle(ctx, ops)
 	for i := range ops {
 		if o := &ops[i].Settlement.Outcome; o.State == broker.Unknown {
@@ -59,8 +59,8 @@ func unknownAsLost(ctx context.Context, next driver.Receiver, ops []driver.Op) {
 	}
 }
 
-// confirmAtEnd reports Confirmed for a settle whose context has ended.
-func confirmAtEnd(ctx context.Context, next driver.Receiver, ops []driver.Op) {
+// confirmWhenCancelled reports Confirmed for a settle whose context has ended.
+func confirmWhenCancelled(ctx context.Context, next driver.Receiver, ops []driver.Op) {
 	next.Settle(ctx, ops)
 	if ctx.Err() == nil {
 		return
@@ -70,8 +70,8 @@ func confirmAtEnd(ctx context.Context, next driver.Receiver, ops []driver.Op) {
 	}
 }
 
-// smearSettlement fails a whole batch of settlements if one fails.
-func smearSettlement(ctx context.Context, next driver.Receiver, ops []driver.Op) {
+// failWholeSettleBatch fails a whole batch of settlements if one fails.
+func failWholeSettleBatch(ctx context.Context, next driver.Receiver, ops []driver.Op) {
 	next.Settle(ctx, ops)
 	for i := range ops {
 		if err := ops[i].Settlement.Outcome.Err; err != nil {
@@ -138,8 +138,8 @@ func ackLater() mutation {
 	}
 }
 
-// longLeases adds a day to each reported lease.
-func longLeases(ctx context.Context, next driver.Receiver, max int, out *driver.Batch) error {
+// addDayToLeases adds a day to each reported lease.
+func addDayToLeases(ctx context.Context, next driver.Receiver, max int, out *driver.Batch) error {
 	err := next.Receive(ctx, max, out)
 	for i := range out.Len() {
 		if d := out.At(i); !d.Lease.IsZero() {
@@ -149,8 +149,8 @@ func longLeases(ctx context.Context, next driver.Receiver, max int, out *driver.
 	return err
 }
 
-// lostAsDone reports Confirmed instead of LeaseLost.
-func lostAsDone(ctx context.Context, next driver.Receiver, ops []driver.Op) {
+// reportLeaseLostAsConfirmed reports Confirmed instead of LeaseLost.
+func reportLeaseLostAsConfirmed(ctx context.Context, next driver.Receiver, ops []driver.Op) {
 	next.Settle(ctx, ops)
 	for i := range ops {
 		if o := &ops[i].Settlement.Outcome; o.State == broker.LeaseLost {
@@ -159,8 +159,8 @@ func lostAsDone(ctx context.Context, next driver.Receiver, ops []driver.Op) {
 	}
 }
 
-// extendAnything confirms each Extend without sending it.
-func extendAnything(ctx context.Context, next driver.Receiver, ops []driver.Op) {
+// confirmAnyExtend confirms each Extend without sending it.
+func confirmAnyExtend(ctx context.Context, next driver.Receiver, ops []driver.Op) {
 	for i := range ops {
 		if ops[i].Settlement.Action == broker.Extend {
 			ops[i].Settlement.Outcome = broker.Outcome{State: broker.Confirmed, Lease: time.Now().Add(24 * time.Hour)}
@@ -170,8 +170,8 @@ func extendAnything(ctx context.Context, next driver.Receiver, ops []driver.Op) 
 	}
 }
 
-// settleUnseen reports Confirmed without waiting for the response.
-func settleUnseen(ctx context.Context, next driver.Receiver, ops []driver.Op) {
+// settleWithoutWaiting reports Confirmed without waiting for the response.
+func settleWithoutWaiting(ctx context.Context, next driver.Receiver, ops []driver.Op) {
 	own := make([]driver.Op, len(ops))
 	for i := range ops {
 		s, d, t := *ops[i].Settlement, *ops[i].Settlement.Delivery, *ops[i].Token
@@ -182,14 +182,14 @@ func settleUnseen(ctx context.Context, next driver.Receiver, ops []driver.Op) {
 	go next.Settle(context.WithoutCancel(ctx), own)
 }
 
-// stateInstead returns a Settle that misreports one state. If an outcome's state equals actual,
+// replaceState returns a Settle that misreports one state. If an outcome's state equals actual,
 // it is replaced by reported.
-func stateInstead(is, said broker.State) func(context.Context, driver.Receiver, []driver.Op) {
+func replaceState(actual, reported broker.State) func(context.Context, driver.Receiver, []driver.Op) {
 	return func(ctx context.Context, next driver.Receiver, ops []driver.Op) {
 		next.Settle(ctx, ops)
 		for i := range ops {
-			if o := &ops[i].Settlement.Outcome; o.State == is {
-				*o = broker.Outcome{State: said}
+			if o := &ops[i].Settlement.Outcome; o.State == actual {
+				*o = broker.Outcome{State: reported}
 			}
 		}
 	}

@@ -15,33 +15,33 @@ import (
 func txnMutants() []Mutant {
 	return []Mutant{
 		{"acks-beside-the-transaction", "", transacting, "It acks an input immediately, outside the transaction.",
-			boundary.TxnScope, boundary.Publishes, mutation{txn: txnMutation{settle: settleBeside}}},
+			boundary.TxnScope, boundary.Publishes, mutation{txn: txnMutation{settle: settleOutsideTransaction}}},
 		{"commits-in-two-steps", "", transacting, "It acks the inputs first, and then commits the outputs.",
-			boundary.TxnAtomic, boundary.InPart, mutation{txn: txnMutation{settle: settleLater, commit: ackThenCommit}}},
+			boundary.TxnAtomic, boundary.InPart, mutation{txn: txnMutation{settle: deferAcks, commit: ackThenCommit}}},
 		{"makes-its-own-transactor-id", "", transacting, "It adds a random suffix to the transactor's ID, so no instance is fenced.",
 			boundary.TxnZombie, boundary.TakesEffect, mutation{txn: txnMutation{open: randomID}}},
 		{"ignores-the-time", "", transacting, "It accepts a transaction timeout and does not send it to the broker.",
 			boundary.TxnTimeout, boundary.Ignored, mutation{txn: txnMutation{open: noTimeout}}},
 		{"takes-a-lost-commit-for-an-abort", "", transacting, "It aborts when a commit gets no response and reports that nothing took effect.",
-			boundary.TxnCommitUnknown, boundary.ClaimedLost, mutation{txn: txnMutation{commit: unknownInstead(broker.LeaseLost)}}},
+			boundary.TxnCommitUnknown, boundary.ClaimedLost, mutation{txn: txnMutation{commit: replaceUnknownCommit(broker.LeaseLost)}}},
 		{"takes-a-sent-commit-for-done", "", transacting, "It reports Confirmed when a commit gets no response.",
-			boundary.TxnCommitUnknown, boundary.ClaimedDone, mutation{txn: txnMutation{commit: unknownInstead(broker.Confirmed)}}},
+			boundary.TxnCommitUnknown, boundary.ClaimedDone, mutation{txn: txnMutation{commit: replaceUnknownCommit(broker.Confirmed)}}},
 		{"publishes-beside-the-transaction", "", transacting, "It publishes with an ordinary publisher, outside the transaction.",
-			boundary.TxnReadUncommitted, boundary.UncommittedDelivered, mutation{txn: txnMutation{publisher: publisherBeside}}},
+			boundary.TxnReadUncommitted, boundary.UncommittedDelivered, mutation{txn: txnMutation{publisher: openPlainPublisher}}},
 		{"acks-what-it-aborts", "", transacting, "It acks the inputs of every transaction, even an aborted one.",
-			boundary.TxnExternalEffect, boundary.Once, mutation{txn: txnMutation{settle: settleLater, commit: commitThenAck, abort: ackAndAbort}}},
+			boundary.TxnExternalEffect, boundary.Once, mutation{txn: txnMutation{settle: deferAcks, commit: commitThenAck, abort: ackAndAbort}}},
 		{"keeps-what-it-aborts", "", transacting, "It aborts at the broker but does not release the inputs.",
-			boundary.TxnRewind, boundary.AfterLease, mutation{txn: txnMutation{settle: settleLater, commit: commitThenAck}}},
+			boundary.TxnRewind, boundary.AfterLease, mutation{txn: txnMutation{settle: deferAcks, commit: commitThenAck}}},
 	}
 }
 
-// txnMutantsOf returns the broker-specific transaction mutants.
-func txnMutantsOf() []Mutant {
+// brokerTxnMutants returns the broker-specific transaction mutants.
+func brokerTxnMutants() []Mutant {
 	return []Mutant{
 		{"a-transactional-id-for-each-start", "kafka-group", transacting, "It derives the transactional ID from the host and time, so a new instance does not fence the old one.",
 			boundary.TxnZombie, boundary.TakesEffect, mutation{txn: txnMutation{open: randomID}}},
 		{"goes-on-behind-an-abort", "kafka-group", transacting, "It aborts without rewinding the consumer to the committed offset.",
-			boundary.TxnRewind, boundary.Never, mutation{txn: txnMutation{settle: settleLater, commit: commitThenAck}}},
+			boundary.TxnRewind, boundary.Never, mutation{txn: txnMutation{settle: deferAcks, commit: commitThenAck}}},
 	}
 }
 
@@ -105,11 +105,11 @@ type mutantTransaction struct {
 	driver.Transaction
 	m    txnMutation
 	mu   sync.Mutex
-	acks []keptAck
+	acks []deferredAck
 }
 
-// keptAck is an ack that a mutant has deferred until the transaction ends.
-type keptAck struct {
+// deferredAck is an ack that a mutant has deferred until the transaction ends.
+type deferredAck struct {
 	r driver.Receiver
 	s broker.Settlement
 	t driver.Token
@@ -140,8 +140,8 @@ func (x *mutantTransaction) Abort(ctx context.Context) error {
 	return x.m.abort(ctx, x)
 }
 
-// ack sends the deferred acks, outside the transaction.
-func (x *mutantTransaction) ack(ctx context.Context) {
+// sendDeferredAcks sends the deferred acks, outside the transaction.
+func (x *mutantTransaction) sendDeferredAcks(ctx context.Context) {
 	x.mu.Lock()
 	acks := x.acks
 	x.acks = nil
@@ -151,8 +151,9 @@ func (x *mutantTransaction) ack(ctx context.Context) {
 	}
 }
 
-// settleBeside settles outside the transaction, but reports Pending as if it were inside.
-func settleBeside(ctx context.Context, _ *mutantTransaction, r driver.Receiver, ops []driver.Op) {
+// settleOutsideTransaction settles outside the transaction, but reports Pending as if it were
+// inside.
+func settleOutsideTransaction(ctx context.Context, _ *mutantTransaction, r driver.Receiver, ops []driver.Op) {
 	r.Settle(ctx, ops)
 	for i := range ops {
 		if ops[i].Settlement.Outcome.State.OK() {
@@ -161,45 +162,45 @@ func settleBeside(ctx context.Context, _ *mutantTransaction, r driver.Receiver, 
 	}
 }
 
-// settleLater doesn't send the acks, but stores them in x and reports Pending.
-func settleLater(_ context.Context, x *mutantTransaction, r driver.Receiver, ops []driver.Op) {
+// deferAcks doesn't send the acks, but stores them in x and reports Pending.
+func deferAcks(_ context.Context, x *mutantTransaction, r driver.Receiver, ops []driver.Op) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for i := range ops {
-		x.acks = append(x.acks, keptAck{r, *ops[i].Settlement, *ops[i].Token})
+		x.acks = append(x.acks, deferredAck{r, *ops[i].Settlement, *ops[i].Token})
 		ops[i].Settlement.Outcome = broker.Outcome{State: broker.Pending}
 	}
 }
 
 func ackThenCommit(ctx context.Context, x *mutantTransaction) broker.Outcome {
-	x.ack(ctx)
+	x.sendDeferredAcks(ctx)
 	return x.Transaction.Commit(ctx)
 }
 
 func commitThenAck(ctx context.Context, x *mutantTransaction) broker.Outcome {
 	o := x.Transaction.Commit(ctx)
 	if o.State == broker.Confirmed {
-		x.ack(ctx)
+		x.sendDeferredAcks(ctx)
 	}
 	return o
 }
 
 func ackAndAbort(ctx context.Context, x *mutantTransaction) error {
-	x.ack(ctx)
+	x.sendDeferredAcks(ctx)
 	return x.Transaction.Abort(ctx)
 }
 
-// unknownInstead returns a Commit that, if the commit's response is lost, returns the given
+// replaceUnknownCommit returns a Commit that, if the commit's response is lost, returns the given
 // state instead of Unknown.
-func unknownInstead(said broker.State) func(context.Context, *mutantTransaction) broker.Outcome {
+func replaceUnknownCommit(reported broker.State) func(context.Context, *mutantTransaction) broker.Outcome {
 	return func(ctx context.Context, x *mutantTransaction) broker.Outcome {
 		o := x.Transaction.Commit(ctx)
 		switch {
 		case o.State != broker.Unknown || !errors.Is(o.Err, broker.ErrUnknownOutcome):
-		case said == broker.Confirmed:
-			o = broker.Outcome{State: said}
+		case reported == broker.Confirmed:
+			o = broker.Outcome{State: reported}
 		default:
-			o = broker.Outcome{State: said, Err: broker.Errorf(broker.ErrAborted, nil, "commit: no response")}
+			o = broker.Outcome{State: reported, Err: broker.Errorf(broker.ErrAborted, nil, "commit: no response")}
 		}
 		return o
 	}
@@ -216,7 +217,7 @@ func noTimeout(ctx context.Context, next driver.Transacting, id string, o broker
 	return next.OpenTransactor(ctx, id, o)
 }
 
-// publisherBeside opens an ordinary publisher, outside the transaction.
-func publisherBeside(ctx context.Context, c driver.Conn, topic string) (driver.Publisher, error) {
+// openPlainPublisher opens an ordinary publisher, outside the transaction.
+func openPlainPublisher(ctx context.Context, c driver.Conn, topic string) (driver.Publisher, error) {
 	return c.OpenPublisher(ctx, topic, broker.PublisherOptions{})
 }

@@ -24,8 +24,8 @@ type soakCopy struct {
 type soakMessage struct {
 	id        string
 	attempts  int
-	good      broker.Verdict // the verdict of the first successful receipt; Unknown until then
-	goodAt    time.Duration
+	verdict   broker.Verdict // the verdict of the first successful receipt; Unknown until then
+	verdictAt time.Duration
 	refused   int
 	received  bool
 	copies    int
@@ -33,10 +33,10 @@ type soakMessage struct {
 	sent      bool
 }
 
-// soakOverlap is a grace period after an ack is confirmed. If a Receive was already waiting, a
+// ackGrace is a grace period after an ack is confirmed. If a Receive was already waiting, a
 // delivery within this period may have left the broker before the ack arrived. It doesn't count
 // as a redelivery after the ack.
-const soakOverlap = time.Second
+const ackGrace = time.Second
 
 // CheckSoak implements conformance.CheckSoak, which lists the rules.
 func CheckSoak(h target.SoakHistory, b boundary.Boundary) report.Soak {
@@ -44,20 +44,20 @@ func CheckSoak(h target.SoakHistory, b boundary.Boundary) report.Soak {
 	t.elected = h.Elected
 	t.soak.Seconds, t.soak.Notes = h.Took.Seconds(), slices.Clone(h.Notes)
 	for _, e := range h.Events {
-		if !strings.HasPrefix(e.ID, soakWitness) {
-			t.take(e)
+		if !strings.HasPrefix(e.ID, sentinelPrefix) {
+			t.addEvent(e)
 		}
 	}
-	t.sum()
-	broken, open := t.broken(h, b), t.open(h)
+	t.computeTotals()
+	violations, inconclusive := t.violations(h, b), t.inconclusive(h)
 	s := &t.soak
 	switch {
-	case len(broken) > 0:
-		s.Verdict, s.Reason = report.Weaker, strings.Join(append(broken, open...), "; ")
-	case len(open) > 0:
-		s.Verdict, s.Reason = report.NotVerifiable, strings.Join(open, "; ")
+	case len(violations) > 0:
+		s.Verdict, s.Reason = report.Weaker, strings.Join(append(violations, inconclusive...), "; ")
+	case len(inconclusive) > 0:
+		s.Verdict, s.Reason = report.NotVerifiable, strings.Join(inconclusive, "; ")
 	default:
-		s.Verdict, s.Reason = report.Equal, kept(s)
+		s.Verdict, s.Reason = report.Equal, describePass(s)
 	}
 	return *s
 }
@@ -75,17 +75,17 @@ type soakTally struct {
 	again       []string      // redelivered after a confirmed ack
 	lost        []string
 	refused     []string // delivered, although every receipt was Refused
-	strangers   []string // delivered, but never published
+	unpublished []string // delivered, but never published
 	unresolved  []string
 }
 
-func (t *soakTally) take(e target.SoakEvent) {
+func (t *soakTally) addEvent(e target.SoakEvent) {
 	m := t.messages[e.ID]
 	switch {
 	case m != nil:
 	case e.Kind != target.SoakPublish:
-		if !slices.Contains(t.strangers, e.ID) {
-			t.strangers = append(t.strangers, e.ID)
+		if !slices.Contains(t.unpublished, e.ID) {
+			t.unpublished = append(t.unpublished, e.ID)
 		}
 		return
 	default:
@@ -101,9 +101,9 @@ func (t *soakTally) take(e target.SoakEvent) {
 			t.soak.Retried++
 		}
 	case target.SoakReceipt:
-		t.receipt(m, e)
+		t.addReceipt(m, e)
 	case target.SoakDelivery:
-		t.delivery(m, e)
+		t.addDelivery(m, e)
 	case target.SoakOutcome:
 		c := soakCopy{e.ID, e.Position}
 		switch _, had := t.confirmed[c]; {
@@ -116,11 +116,11 @@ func (t *soakTally) take(e target.SoakEvent) {
 	}
 }
 
-func (t *soakTally) receipt(m *soakMessage, e target.SoakEvent) {
+func (t *soakTally) addReceipt(m *soakMessage, e target.SoakEvent) {
 	switch {
 	case e.Verdict.OK():
-		if !m.good.OK() {
-			m.good, m.goodAt = e.Verdict, e.At
+		if !m.verdict.OK() {
+			m.verdict, m.verdictAt = e.Verdict, e.At
 		}
 		t.soak.GapSeconds = max(t.soak.GapSeconds, (e.At - t.last).Seconds())
 		t.last = e.At
@@ -132,7 +132,7 @@ func (t *soakTally) receipt(m *soakMessage, e target.SoakEvent) {
 	}
 }
 
-func (t *soakTally) delivery(m *soakMessage, e target.SoakEvent) {
+func (t *soakTally) addDelivery(m *soakMessage, e target.SoakEvent) {
 	if !m.received && t.elected > 0 && e.At >= t.elected {
 		t.soak.Stranded++
 	}
@@ -144,21 +144,21 @@ func (t *soakTally) delivery(m *soakMessage, e target.SoakEvent) {
 		return
 	}
 	t.soak.Redelivered++
-	if at, ok := t.confirmed[c]; ok && (e.Asked >= at || e.At-at > soakOverlap) {
+	if at, ok := t.confirmed[c]; ok && (e.Asked >= at || e.At-at > ackGrace) {
 		t.soak.RedeliveredAfterConfirmed++
 		t.again = append(t.again, e.ID)
 	}
 }
 
-// sum computes the totals. Call it after the last event.
-func (t *soakTally) sum() {
+// computeTotals computes the totals. Call it after the last event.
+func (t *soakTally) computeTotals() {
 	s := &t.soak
 	s.Published = len(t.order)
 	for _, m := range t.order {
 		switch {
-		case m.good == broker.Duplicate:
+		case m.verdict == broker.Duplicate:
 			s.Duplicates++
-		case m.good.OK():
+		case m.verdict.OK():
 			s.Stored++
 		default:
 			t.unresolved = append(t.unresolved, m.id)
@@ -170,8 +170,8 @@ func (t *soakTally) sum() {
 			if m.refused == m.attempts {
 				t.refused = append(t.refused, m.id)
 			}
-		case m.good.OK():
-			t.lost = append(t.lost, fmt.Sprintf("%s (%s at %.3f s, attempt %d)", m.id, m.good, m.goodAt.Seconds(), m.attempts))
+		case m.verdict.OK():
+			t.lost = append(t.lost, fmt.Sprintf("%s (%s at %.3f s, attempt %d)", m.id, m.verdict, m.verdictAt.Seconds(), m.attempts))
 		}
 		switch {
 		case m.confirmed:
@@ -189,12 +189,12 @@ func (t *soakTally) sum() {
 	}
 }
 
-// broken returns a description of each result that contradicts the declared boundary.
-func (t *soakTally) broken(h target.SoakHistory, b boundary.Boundary) []string {
+// violations returns a description of each result that contradicts the declared boundary.
+func (t *soakTally) violations(h target.SoakHistory, b boundary.Boundary) []string {
 	var found []string
 	add := func(ids []string, format string) {
 		if len(ids) > 0 {
-			found = append(found, fmt.Sprintf(format, len(ids))+": "+some(ids))
+			found = append(found, fmt.Sprintf(format, len(ids))+": "+joinFirstIDs(ids))
 		}
 	}
 	if h.Drained && b.Entries[boundary.PublishAckDurable].Declared != boundary.Lost {
@@ -204,25 +204,25 @@ func (t *soakTally) broken(h target.SoakHistory, b boundary.Boundary) []string {
 		add(t.again, "%d were redelivered after the broker had confirmed their acks")
 	}
 	if t.soak.Copies > 0 && b.Entries[boundary.PublishDedupNewProducer].Declared == boundary.Once {
-		found = append(found, fmt.Sprintf("the broker stored %s beyond the first, although it is declared to deduplicate", bench.Amount(t.soak.Copies, "copy", "copies")))
+		found = append(found, fmt.Sprintf("the broker stored %s beyond the first, although it is declared to deduplicate", bench.FormatCount(t.soak.Copies, "copy", "copies")))
 	}
 	add(t.refused, "%d arrived although all their receipts are Refused")
-	add(t.strangers, "%d arrived that were never published")
+	add(t.unpublished, "%d arrived that were never published")
 	return found
 }
 
-// open returns the reasons why the soak is inconclusive, if there are any.
-func (t *soakTally) open(h target.SoakHistory) []string {
+// inconclusive returns the reasons why the soak is inconclusive, if there are any.
+func (t *soakTally) inconclusive(h target.SoakHistory) []string {
 	var found []string
 	switch {
 	case h.Drained:
 	case len(t.lost) > 0:
-		found = append(found, fmt.Sprintf("%d with a successful receipt had not arrived when the soak gave up: %s", len(t.lost), some(t.lost)))
+		found = append(found, fmt.Sprintf("%d with a successful receipt had not arrived when the soak gave up: %s", len(t.lost), joinFirstIDs(t.lost)))
 	default:
 		found = append(found, "the queue was not confirmed to be empty")
 	}
 	if len(t.unresolved) > 0 {
-		found = append(found, fmt.Sprintf("%d never got a successful receipt: %s", len(t.unresolved), some(t.unresolved)))
+		found = append(found, fmt.Sprintf("%d never got a successful receipt: %s", len(t.unresolved), joinFirstIDs(t.unresolved)))
 	}
 	if len(t.order) == 0 {
 		found = append(found, "nothing was published")
@@ -230,30 +230,30 @@ func (t *soakTally) open(h target.SoakHistory) []string {
 	return append(found, h.Trouble...)
 }
 
-// kept returns the reason text for a soak that passed.
-func kept(s *report.Soak) string {
+// describePass returns the reason text for a soak that passed.
+func describePass(s *report.Soak) string {
 	text := fmt.Sprintf("all %d with a successful receipt arrived", s.Stored+s.Duplicates)
 	switch {
 	case s.RedeliveredAfterConfirmed > 0:
-		text += fmt.Sprintf("; %s repeated, %d after a confirmed ack, which the boundary declares", bench.Amount(s.Redelivered, "delivery", "deliveries"), s.RedeliveredAfterConfirmed)
+		text += fmt.Sprintf("; %s repeated, %d after a confirmed ack, which the boundary declares", bench.FormatCount(s.Redelivered, "delivery", "deliveries"), s.RedeliveredAfterConfirmed)
 	case s.Confirmed > 0 && s.Redelivered > 0:
-		text += fmt.Sprintf("; %s repeated, none after a confirmed ack", bench.Amount(s.Redelivered, "delivery", "deliveries"))
+		text += fmt.Sprintf("; %s repeated, none after a confirmed ack", bench.FormatCount(s.Redelivered, "delivery", "deliveries"))
 	case s.Confirmed > 0:
 		text += "; none was redelivered"
 	default:
-		text += fmt.Sprintf("; the protocol confirms no ack; %s repeated", bench.Amount(s.Redelivered, "delivery", "deliveries"))
+		text += fmt.Sprintf("; the protocol confirms no ack; %s repeated", bench.FormatCount(s.Redelivered, "delivery", "deliveries"))
 	}
 	if s.Stranded > 0 {
 		text += fmt.Sprintf("; %d arrived only after the next leader election", s.Stranded)
 	}
 	if s.Copies > 0 {
-		text += fmt.Sprintf("; retries left %s, which the boundary declares", bench.Amount(s.Copies, "copy", "copies"))
+		text += fmt.Sprintf("; retries left %s, which the boundary declares", bench.FormatCount(s.Copies, "copy", "copies"))
 	}
 	return text
 }
 
-// some joins the first five IDs with commas.
-func some(ids []string) string {
+// joinFirstIDs joins the first five IDs with commas.
+func joinFirstIDs(ids []string) string {
 	const most = 5
 	if len(ids) <= most {
 		return strings.Join(ids, ", ")

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	clusterStart = 5 * time.Minute
-	clusterClose = 30 * time.Second
+	clusterStartTimeout = 5 * time.Minute
+	clusterCloseTimeout = 30 * time.Second
 )
 
 // Soaks runs each disturbance on each target of the clusters. They run one at a time,
@@ -34,7 +34,7 @@ func Soaks(ctx context.Context, clusters []target.Cluster, o target.SoakOptions)
 }
 
 func soakCluster(ctx context.Context, c *target.Cluster, o target.SoakOptions) []report.Soak {
-	start, cancel := context.WithTimeoutCause(ctx, cmp.Or(c.StartWithin, clusterStart), errors.New("the start of the cluster took too long"))
+	start, cancel := context.WithTimeoutCause(ctx, cmp.Or(c.StartWithin, clusterStartTimeout), errors.New("the start of the cluster took too long"))
 	running, err := c.Start(start)
 	cancel()
 	if err == nil && len(running.Instances) != len(c.Targets) {
@@ -79,7 +79,7 @@ func closeCluster(ctx context.Context, i *target.ClusterInstance) error {
 	if i.Close == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), clusterClose)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), clusterCloseTimeout)
 	defer cancel()
 	return i.Close(ctx)
 }

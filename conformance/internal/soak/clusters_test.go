@@ -137,7 +137,7 @@ func TestSelectClusters(t *testing.T) {
 // The load lasts as long as the disturbance, and what is left then goes at once.
 func TestSoakPace(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		p := newSoakPace(100, 9*soakLead)
+		p := newSoakPace(100, 9*paceLeadTime)
 		for range 25 {
 			p.wait(t.Context())
 		}
@@ -153,11 +153,11 @@ func TestSoakPace(t *testing.T) {
 		}
 		<-p.begun
 		// 90 batches at 100 ms, the first at once, and then five at four times that.
-		if time.Until(p.next) > 4*p.every || p.every != soakLead/10 {
+		if time.Until(p.next) > 4*p.every || p.every != paceLeadTime/10 {
 			t.Errorf("a batch each %v", p.every)
 		}
-		p.open()
-		p.open()
+		p.stopPacing()
+		p.stopPacing()
 		ctx, cancel := context.WithCancel(t.Context())
 		before := p.next
 		for range 5 {
@@ -167,7 +167,7 @@ func TestSoakPace(t *testing.T) {
 			t.Errorf("%v after the end of the disturbance the rest was still held up", now.Sub(before))
 		}
 		cancel()
-		held := newSoakPace(2, soakLead)
+		held := newSoakPace(2, paceLeadTime)
 		held.wait(ctx) // the first goes at once
 		if held.wait(ctx) {
 			t.Error("waits on though the context has ended")

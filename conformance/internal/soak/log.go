@@ -24,12 +24,12 @@ type soakError struct {
 	times       int
 }
 
-// soakErrors is the maximum number of distinct error texts that a soak records.
-const soakErrors = 12
+// maxErrorTexts is the maximum number of distinct error texts that a soak records.
+const maxErrorTexts = 12
 
-// soakSentences is the maximum length of SoakHistory.Notes and of SoakHistory.Trouble, not
+// maxNotes is the maximum length of SoakHistory.Notes and of SoakHistory.Trouble, not
 // counting the notes about errors.
-const soakSentences = 40
+const maxNotes = 40
 
 func newSoakLog(messages int) *soakLog {
 	return &soakLog{begin: time.Now(), history: target.SoakHistory{Events: make([]target.SoakEvent, 0, 5*messages)}}
@@ -49,35 +49,35 @@ func (l *soakLog) add(n int, fill func(i int, e *target.SoakEvent)) {
 	}
 }
 
-func (l *soakLog) drained() {
+func (l *soakLog) markDrained() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.history.Drained = true
 }
 
-// electing records the time of a forced leader election. It clears Drained, because the queue
+// recordElection records the time of a forced leader election. It clears Drained, because the queue
 // must be drained again before a message counts as lost.
-func (l *soakLog) electing() {
+func (l *soakLog) recordElection() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.history.Elected, l.history.Drained = l.now(), false
 }
 
-func (l *soakLog) note(sentence string) { l.keep(&l.history.Notes, sentence) }
+func (l *soakLog) note(sentence string) { l.appendNote(&l.history.Notes, sentence) }
 
 // trouble records a step that the soak could not complete, which makes it inconclusive.
-func (l *soakLog) trouble(sentence string) { l.keep(&l.history.Trouble, sentence) }
+func (l *soakLog) trouble(sentence string) { l.appendNote(&l.history.Trouble, sentence) }
 
-func (l *soakLog) keep(where *[]string, sentence string) {
+func (l *soakLog) appendNote(where *[]string, sentence string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(*where) < soakSentences {
+	if len(*where) < maxNotes {
 		*where = append(*where, sentence)
 	}
 }
 
-// failed records that a call has failed.
-func (l *soakLog) failed(call string, err error) {
+// recordError records that a call has failed.
+func (l *soakLog) recordError(call string, err error) {
 	text := call + ": " + err.Error()
 	if len(text) > 240 {
 		text = text[:240] + "…"
@@ -92,13 +92,13 @@ func (l *soakLog) failed(call string, err error) {
 			return
 		}
 	}
-	if len(l.errors) < soakErrors {
+	if len(l.errors) < maxErrorTexts {
 		l.errors = append(l.errors, soakError{text, now, now, 1})
 	}
 }
 
-// end returns the history, after adding the soak's duration and a note for each distinct error.
-func (l *soakLog) end() target.SoakHistory {
+// finish returns the history, after adding the soak's duration and a note for each distinct error.
+func (l *soakLog) finish() target.SoakHistory {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.history.Took = l.now()

@@ -13,9 +13,9 @@ import (
 
 // publish publishes the batches of q through one publisher, which two goroutines share. It
 // returns when q is exhausted or ctx ends. name identifies the publisher in the notes.
-func (s *soak) publish(ctx context.Context, what string, q *soakQueue, pace *soakPace) {
-	h := &soakHandle[broker.Publisher]{soak: s, what: what,
-		of: func(ctx context.Context, c broker.Conn) (broker.Publisher, error) {
+func (s *soak) publish(ctx context.Context, name string, q *soakQueue, pace *soakPace) {
+	h := &soakHandle[broker.Publisher]{soak: s, name: name,
+		open: func(ctx context.Context, c broker.Conn) (broker.Publisher, error) {
 			return c.OpenPublisher(ctx, s.entity.Topic)
 		}}
 	defer h.close(ctx)
@@ -23,7 +23,7 @@ func (s *soak) publish(ctx context.Context, what string, q *soakQueue, pace *soa
 	for range 2 {
 		callers.Go(func() {
 			for {
-				batch := q.take(max(1, s.o.Batch))
+				batch := q.nextBatch(max(1, s.o.Batch))
 				if batch == nil || !pace.wait(ctx) {
 					return
 				}
@@ -44,7 +44,7 @@ func (s *soak) send(ctx context.Context, h *soakHandle[broker.Publisher], q *soa
 		}
 		s.log.add(len(ms), func(i int, e *target.SoakEvent) { e.Kind, e.ID = target.SoakPublish, ms[i].ID })
 		began := time.Now()
-		call, cancel := context.WithTimeout(ctx, soakCall)
+		call, cancel := context.WithTimeout(ctx, callTimeout)
 		rs, err := p.Publish(call, ms...)
 		cancel()
 		s.log.add(len(ms), func(i int, e *target.SoakEvent) {
@@ -58,9 +58,9 @@ func (s *soak) send(ctx context.Context, h *soakHandle[broker.Publisher], q *soa
 			return
 		}
 		if err != nil {
-			s.log.failed("publish", err)
+			s.log.recordError("publish", err)
 		}
-		q.accept(ms, rs)
+		q.recordReceipts(ms, rs)
 		var rest []broker.Message
 		for i := range ms {
 			if rs[i].Verdict.OK() {
@@ -72,7 +72,7 @@ func (s *soak) send(ctx context.Context, h *soakHandle[broker.Publisher], q *soa
 			}
 			rest = append(rest, ms[i])
 		}
-		h.used(epoch, began, len(rest) < len(ms), err)
+		h.recordResult(epoch, began, len(rest) < len(ms), err)
 		if ms = rest; len(ms) > 0 && !pause.wait(ctx) {
 			return
 		}
@@ -83,8 +83,8 @@ func (s *soak) send(ctx context.Context, h *soakHandle[broker.Publisher], q *soa
 // reopened on a new connection.
 type soakHandle[H interface{ Close(context.Context) error }] struct {
 	soak *soak
-	what string
-	of   func(ctx context.Context, c broker.Conn) (H, error)
+	name string
+	open func(ctx context.Context, c broker.Conn) (H, error)
 
 	mu     sync.Mutex
 	opened bool
@@ -105,13 +105,13 @@ func (h *soakHandle[H]) get(ctx context.Context) (H, int, error) {
 		if h.opened && !h.stale {
 			return h.handle, h.epoch, nil
 		}
-		err := h.reopen(ctx)
+		err := h.reopenLocked(ctx)
 		if err == nil {
 			continue
 		}
-		h.soak.log.failed("open "+h.what, err)
+		h.soak.log.recordError("open "+h.name, err)
 		if !retryable(err) {
-			h.soak.log.trouble(fmt.Sprintf("%s: %v", h.what, err))
+			h.soak.log.trouble(fmt.Sprintf("%s: %v", h.name, err))
 		}
 		if !retryable(err) || !pause.wait(ctx) {
 			var none H
@@ -120,29 +120,29 @@ func (h *soakHandle[H]) get(ctx context.Context) (H, int, error) {
 	}
 }
 
-func (h *soakHandle[H]) reopen(ctx context.Context) error {
-	h.shut(ctx)
-	open, cancel := context.WithTimeout(ctx, soakOpen)
+func (h *soakHandle[H]) reopenLocked(ctx context.Context) error {
+	h.closeLocked(ctx)
+	open, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
 	c, err := h.soak.inst.Open(open)
 	if err != nil {
 		return err
 	}
 	h.conn = c
-	if h.handle, err = h.of(open, c); err != nil {
+	if h.handle, err = h.open(open, c); err != nil {
 		return err
 	}
 	if h.epoch++; h.epoch > 1 {
-		h.soak.log.note(fmt.Sprintf("%.1f s: %s was reopened", h.soak.log.now().Seconds(), h.what))
+		h.soak.log.note(fmt.Sprintf("%.1f s: %s was reopened", h.soak.log.now().Seconds(), h.name))
 	}
 	h.opened, h.stale, h.failed = true, false, time.Time{}
 	return nil
 }
 
-// shut closes the handle and its connection, with a timeout. It ignores errors, which are
+// closeLocked closes the handle and its connection, with a timeout. It ignores errors, which are
 // expected during a disturbance.
-func (h *soakHandle[H]) shut(ctx context.Context) {
-	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), soakCall)
+func (h *soakHandle[H]) closeLocked(ctx context.Context) {
+	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
 	defer cancel()
 	if h.opened {
 		h.opened = false
@@ -154,15 +154,15 @@ func (h *soakHandle[H]) shut(ctx context.Context) {
 	}
 }
 
-// used records whether a call that started at began has succeeded. It marks the handle for
+// recordResult records whether a call that started at began has succeeded. It marks the handle for
 // reopening if the handle is closed or has been failing for reopenAfter. It ignores a call from
 // an earlier epoch.
-func (h *soakHandle[H]) used(epoch int, began time.Time, well bool, err error) {
+func (h *soakHandle[H]) recordResult(epoch int, began time.Time, succeeded bool, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch {
 	case epoch != h.epoch:
-	case well:
+	case succeeded:
 		h.failed = time.Time{}
 	case errors.Is(err, broker.ErrClosed):
 		h.stale = true
@@ -170,12 +170,12 @@ func (h *soakHandle[H]) used(epoch int, began time.Time, well bool, err error) {
 		if h.failed.IsZero() {
 			h.failed = began
 		}
-		h.stale = h.stale || time.Since(h.failed) >= soakReopen
+		h.stale = h.stale || time.Since(h.failed) >= reopenAfter
 	}
 }
 
 func (h *soakHandle[H]) close(ctx context.Context) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.shut(ctx)
+	h.closeLocked(ctx)
 }

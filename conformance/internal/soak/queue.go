@@ -10,23 +10,23 @@ import (
 	"github.com/onceline/onceline/broker"
 )
 
-// soakWitness is the ID prefix of sentinel messages. A sentinel is published after all other
+// sentinelPrefix is the ID prefix of sentinel messages. A sentinel is published after all other
 // messages, so its delivery shows that the queue is drained.
-const soakWitness = "witness-"
+const sentinelPrefix = "witness-"
 
 // soakQueue holds the messages that a soak publishes, and tracks their receipts and
 // deliveries.
 type soakQueue struct {
 	messages []broker.Message
-	place    map[string]int // index in messages, by ID
+	index    map[string]int // index in messages, by ID
 
-	mu      sync.Mutex
-	next    int
-	good    []bool
-	came    []bool
-	goods   int
-	missing int // messages with a successful receipt that haven't been delivered
-	moved   chan struct{}
+	mu             sync.Mutex
+	next           int
+	confirmed      []bool
+	arrived        []bool
+	confirmedCount int
+	missing        int // messages with a successful receipt that haven't been delivered
+	progress       chan struct{}
 }
 
 // soakIDs returns the IDs for a soak of n messages.
@@ -40,20 +40,20 @@ func soakIDs(n int) []string {
 
 func newSoakQueue(ids []string, body int) *soakQueue {
 	n := len(ids)
-	q := &soakQueue{messages: make([]broker.Message, n), place: make(map[string]int, n),
-		good: make([]bool, n), came: make([]bool, n), moved: make(chan struct{}, 1)}
+	q := &soakQueue{messages: make([]broker.Message, n), index: make(map[string]int, n),
+		confirmed: make([]bool, n), arrived: make([]bool, n), progress: make(chan struct{}, 1)}
 	bytes := bytes.Repeat([]byte{'x'}, body)
 	for i, id := range ids {
 		q.messages[i] = broker.Message{ID: id, Body: bytes}
-		q.place[id] = i
+		q.index[id] = i
 	}
 	return q
 }
 
 func (q *soakQueue) batches(size int) int { return (len(q.messages) + size - 1) / size }
 
-// take returns the next batch, nil after the last.
-func (q *soakQueue) take(n int) []broker.Message {
+// nextBatch returns the next batch, nil after the last.
+func (q *soakQueue) nextBatch(n int) []broker.Message {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	n = min(n, len(q.messages)-q.next)
@@ -64,18 +64,18 @@ func (q *soakQueue) take(n int) []broker.Message {
 	return q.messages[q.next-n : q.next : q.next]
 }
 
-// accept records the successful receipts.
-func (q *soakQueue) accept(ms []broker.Message, rs []broker.Receipt) {
+// recordReceipts records the successful receipts.
+func (q *soakQueue) recordReceipts(ms []broker.Message, rs []broker.Receipt) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for i := range ms {
-		at := q.place[ms[i].ID]
-		if !rs[i].Verdict.OK() || q.good[at] {
+		at := q.index[ms[i].ID]
+		if !rs[i].Verdict.OK() || q.confirmed[at] {
 			continue
 		}
-		q.good[at] = true
-		q.goods++
-		if !q.came[at] {
+		q.confirmed[at] = true
+		q.confirmedCount++
+		if !q.arrived[at] {
 			q.missing++
 		}
 	}
@@ -85,48 +85,49 @@ func (q *soakQueue) accept(ms []broker.Message, rs []broker.Receipt) {
 func (q *soakQueue) accepted() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.goods
+	return q.confirmedCount
 }
 
-// deliver records deliveries.
-func (q *soakQueue) deliver(ds []broker.Delivery) {
+// recordDeliveries records deliveries.
+func (q *soakQueue) recordDeliveries(ds []broker.Delivery) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for i := range ds {
-		at, ok := q.place[ds[i].ID]
-		if !ok || q.came[at] {
+		at, ok := q.index[ds[i].ID]
+		if !ok || q.arrived[at] {
 			continue
 		}
-		q.came[at] = true
-		if q.good[at] {
+		q.arrived[at] = true
+		if q.confirmed[at] {
 			q.missing--
 		}
 		select {
-		case q.moved <- struct{}{}:
+		case q.progress <- struct{}{}:
 		default:
 		}
 	}
 }
 
 // complete reports whether every message with a successful receipt has been delivered.
-func (q *soakQueue) complete() bool { return q.left() == 0 }
+func (q *soakQueue) complete() bool { return q.undelivered() == 0 }
 
-// left returns the number of messages with a successful receipt that haven't been
+// undelivered returns the number of messages with a successful receipt that haven't been
 // delivered.
-func (q *soakQueue) left() int {
+func (q *soakQueue) undelivered() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.missing
 }
 
-// drained waits until every message with a successful receipt has been delivered. It gives up if
-// no new message arrives for the duration quiet, or if ctx ends. Publishing must have finished.
-func (q *soakQueue) drained(ctx context.Context, quiet time.Duration) {
+// waitDrained waits until every message with a successful receipt has been delivered. It gives
+// up if no new message arrives for the duration quiet, or if ctx ends. Publishing must have
+// finished.
+func (q *soakQueue) waitDrained(ctx context.Context, quiet time.Duration) {
 	timer := time.NewTimer(quiet)
 	defer timer.Stop()
 	for !q.complete() {
 		select {
-		case <-q.moved:
+		case <-q.progress:
 			timer.Reset(quiet)
 		case <-timer.C:
 			return
@@ -151,17 +152,17 @@ type soakPace struct {
 	next  time.Time
 }
 
-// soakLead is how much longer than the disturbance the publishing lasts. It allows for the
+// paceLeadTime is how much longer than the disturbance the publishing lasts. It allows for the
 // batches that are sent before the disturbance starts.
-const soakLead = time.Second
+const paceLeadTime = time.Second
 
 func newSoakPace(batches int, lasts time.Duration) *soakPace {
-	return &soakPace{batches: batches, every: (lasts + soakLead) / time.Duration(max(1, batches)),
+	return &soakPace{batches: batches, every: (lasts + paceLeadTime) / time.Duration(max(1, batches)),
 		begun: make(chan struct{}), freed: make(chan struct{})}
 }
 
-// open ends the pacing, so that the remaining batches are sent at full speed.
-func (p *soakPace) open() { p.once.Do(func() { close(p.freed) }) }
+// stopPacing ends the pacing, so that the remaining batches are sent at full speed.
+func (p *soakPace) stopPacing() { p.once.Do(func() { close(p.freed) }) }
 
 // wait blocks until the next batch is due. It returns false if ctx ends first.
 func (p *soakPace) wait(ctx context.Context) bool {

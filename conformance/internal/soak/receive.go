@@ -10,18 +10,18 @@ import (
 	"github.com/onceline/onceline/conformance/target"
 )
 
-// soakAsk is how long an Unknown or Pending ack is retried.
-const soakAsk = 10 * time.Second
+// ackRetryTime is how long an Unknown or Pending ack is retried.
+const ackRetryTime = 10 * time.Second
 
-// unanswered is an Unknown or Pending ack that will be retried.
-type unanswered struct {
+// unresolvedAck is an Unknown or Pending ack that will be retried.
+type unresolvedAck struct {
 	settlement broker.Settlement
 	since      time.Time
 }
 
-func (s *soak) receiver(what string) *soakHandle[broker.Receiver] {
-	return &soakHandle[broker.Receiver]{soak: s, what: what,
-		of: func(ctx context.Context, c broker.Conn) (broker.Receiver, error) {
+func (s *soak) receiver(name string) *soakHandle[broker.Receiver] {
+	return &soakHandle[broker.Receiver]{soak: s, name: name,
+		open: func(ctx context.Context, c broker.Conn) (broker.Receiver, error) {
 			return c.OpenReceiver(ctx, s.entity.Subscription)
 		}}
 }
@@ -31,29 +31,29 @@ func (s *soak) receiver(what string) *soakHandle[broker.Receiver] {
 func (s *soak) consume(ctx context.Context, n int) {
 	h := s.receiver(fmt.Sprintf("consumer %d", n))
 	defer h.close(ctx)
-	open := s.receiveUntil(ctx, h, func([]broker.Delivery) {})
+	unresolved := s.receiveUntil(ctx, h, func([]broker.Delivery) {})
 	var pause soakBackoff
-	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), soakCall)
+	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
 	defer cancel()
-	for len(open) > 0 && h.opened {
-		open = s.ack(end, h.handle, nil, open)
-		if len(open) > 0 && !pause.wait(end) {
+	for len(unresolved) > 0 && h.opened {
+		unresolved = s.ack(end, h.handle, nil, unresolved)
+		if len(unresolved) > 0 && !pause.wait(end) {
 			return
 		}
 	}
 }
 
-// watch receives and acks until ctx ends. It closes arrived when it receives the message whose
-// ID is sentinel.
-func (s *soak) watch(ctx context.Context, witness string, came chan<- struct{}) {
+// watchForSentinel receives and acks until ctx ends. It closes arrived when it receives the
+// message whose ID is sentinel.
+func (s *soak) watchForSentinel(ctx context.Context, sentinel string, arrived chan<- struct{}) {
 	h := s.receiver("the last consumer")
 	defer h.close(ctx)
 	seen := false
 	s.receiveUntil(ctx, h, func(ds []broker.Delivery) {
 		for i := range ds {
-			if ds[i].ID == witness && !seen {
+			if ds[i].ID == sentinel && !seen {
 				seen = true
-				close(came)
+				close(arrived)
 			}
 		}
 	})
@@ -61,8 +61,8 @@ func (s *soak) watch(ctx context.Context, witness string, came chan<- struct{}) 
 
 // receiveUntil receives and acks until ctx ends, and calls onDeliveries after each Receive. It
 // returns the acks whose outcome is still Unknown or Pending.
-func (s *soak) receiveUntil(ctx context.Context, h *soakHandle[broker.Receiver], took func([]broker.Delivery)) []unanswered {
-	var open []unanswered
+func (s *soak) receiveUntil(ctx context.Context, h *soakHandle[broker.Receiver], onDeliveries func([]broker.Delivery)) []unresolvedAck {
+	var unresolved []unresolvedAck
 	var pause soakBackoff
 	for last := 0; ; {
 		r, epoch, err := h.get(ctx)
@@ -70,20 +70,20 @@ func (s *soak) receiveUntil(ctx context.Context, h *soakHandle[broker.Receiver],
 			return nil
 		}
 		if epoch != last {
-			last, open = epoch, nil // the unresolved acks belonged to the old receiver
+			last, unresolved = epoch, nil // the unresolved acks belonged to the old receiver
 		}
 		began := time.Now()
 		ds, err := s.receive(ctx, r, 4*s.o.Batch)
-		h.used(epoch, began, len(ds) > 0 || err == nil, err)
-		open = s.ack(ctx, r, ds, open)
-		took(ds)
+		h.recordResult(epoch, began, len(ds) > 0 || err == nil, err)
+		unresolved = s.ack(ctx, r, ds, unresolved)
+		onDeliveries(ds)
 		if err == nil {
 			pause = soakBackoff{}
 		} else {
 			pause.wait(ctx)
 		}
 		if ctx.Err() != nil {
-			return open
+			return unresolved
 		}
 	}
 }
@@ -91,33 +91,33 @@ func (s *soak) receiveUntil(ctx context.Context, h *soakHandle[broker.Receiver],
 // receive calls Receive with a timeout and records the deliveries. Receiving nothing is
 // not an error.
 func (s *soak) receive(ctx context.Context, r broker.Receiver, most int) ([]broker.Delivery, error) {
-	call, cancel := context.WithTimeout(ctx, soakWait)
+	call, cancel := context.WithTimeout(ctx, receiveTimeout)
 	defer cancel()
 	asked := s.log.now()
 	ds, err := r.Receive(call, most)
 	s.log.add(len(ds), func(i int, e *target.SoakEvent) {
 		e.Kind, e.ID, e.Position, e.Asked = target.SoakDelivery, ds[i].ID, ds[i].Position, asked
 	})
-	s.queue.deliver(ds)
+	s.queue.recordDeliveries(ds)
 	if len(ds) == 0 && call.Err() != nil && !errors.Is(err, broker.ErrClosed) && !errors.Is(err, broker.ErrUnavailable) {
 		err = nil
 	}
 	if err != nil {
-		s.log.failed("receive", err)
+		s.log.recordError("receive", err)
 	}
 	return ds, err
 }
 
 // ack acks ds, and retries the earlier acks in unresolved. It returns the acks whose outcome is
 // still Unknown or Pending and that are worth retrying.
-func (s *soak) ack(ctx context.Context, r broker.Receiver, ds []broker.Delivery, open []unanswered) []unanswered {
-	if len(ds)+len(open) == 0 {
+func (s *soak) ack(ctx context.Context, r broker.Receiver, ds []broker.Delivery, unresolved []unresolvedAck) []unresolvedAck {
+	if len(ds)+len(unresolved) == 0 {
 		return nil
 	}
 	now := time.Now()
-	settlements := make([]broker.Settlement, 0, len(ds)+len(open))
-	since := make([]time.Time, 0, len(ds)+len(open))
-	for _, u := range open {
+	settlements := make([]broker.Settlement, 0, len(ds)+len(unresolved))
+	since := make([]time.Time, 0, len(ds)+len(unresolved))
+	for _, u := range unresolved {
 		u.settlement.Outcome = broker.Outcome{}
 		settlements, since = append(settlements, u.settlement), append(since, u.since)
 	}
@@ -125,24 +125,24 @@ func (s *soak) ack(ctx context.Context, r broker.Receiver, ds []broker.Delivery,
 		settlements, since = append(settlements, broker.Settlement{Delivery: &ds[i]}), append(since, now)
 	}
 	// Settle even the messages that arrived while the consumer was stopping.
-	call, cancel := context.WithTimeout(context.WithoutCancel(ctx), soakCall)
+	call, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
 	defer cancel()
 	if err := r.Settle(call, settlements); err != nil { // the outcomes have the details
-		s.log.failed("settle", err)
+		s.log.recordError("settle", err)
 	}
 	s.log.add(len(settlements), func(i int, e *target.SoakEvent) {
 		d := settlements[i].Delivery
 		e.Kind, e.ID, e.Position, e.State = target.SoakOutcome, d.ID, d.Position, settlements[i].Outcome.State
 	})
-	open = open[:0:0]
+	unresolved = unresolved[:0:0]
 	for i := range settlements {
 		switch settlements[i].Outcome.State {
 		case broker.Unknown, broker.Pending:
 			late := errors.Is(settlements[i].Outcome.Err, broker.ErrLeaseLost)
-			if !late && now.Sub(since[i]) < soakAsk {
-				open = append(open, unanswered{settlements[i], since[i]})
+			if !late && now.Sub(since[i]) < ackRetryTime {
+				unresolved = append(unresolved, unresolvedAck{settlements[i], since[i]})
 			}
 		}
 	}
-	return open
+	return unresolved
 }

@@ -30,15 +30,15 @@ func withDefaults(o target.SoakOptions) target.SoakOptions {
 
 // Timeouts and pauses of a soak.
 const (
-	soakCall    = 3 * time.Second        // for a Publish, a Settle or a Close
-	soakOpen    = 10 * time.Second       // for opening a connection
-	soakWait    = 2 * time.Second        // for a Receive
-	soakReopen  = 6 * time.Second        // a publisher or receiver whose calls all fail for this long is reopened
-	soakReady   = 30 * time.Second       // for the cluster to create the entity
-	soakPause   = 20 * time.Millisecond  // first pause after a failure; it doubles
-	soakLongest = 500 * time.Millisecond // longest such pause
-	soakCleanup = 15 * time.Second
-	soakGrace   = 30 * time.Second // for calls to return after their context has ended
+	callTimeout    = 3 * time.Second        // for a Publish, a Settle or a Close
+	openTimeout    = 10 * time.Second       // for opening a connection
+	receiveTimeout = 2 * time.Second        // for a Receive
+	reopenAfter    = 6 * time.Second        // a publisher or receiver whose calls all fail for this long is reopened
+	ensureTimeout  = 30 * time.Second       // for the cluster to create the entity
+	minBackoff     = 20 * time.Millisecond  // first pause after a failure; it doubles
+	maxBackoff     = 500 * time.Millisecond // longest such pause
+	cleanupTimeout = 15 * time.Second
+	abandonAfter   = 30 * time.Second // for calls to return after their context has ended
 )
 
 // soak holds the state of one soak: one disturbance on one target.
@@ -50,7 +50,7 @@ type soak struct {
 	entity broker.Entity
 	queue  *soakQueue
 
-	witnesses int // sentinel messages published so far
+	sentinels int // sentinel messages published so far
 }
 
 // Soak implements conformance.Soak.
@@ -65,35 +65,35 @@ func Soak(ctx context.Context, t target.Target, i *target.Instance, d target.Dis
 		s.entity.Lease = t.Lease
 	}
 	done := make(chan report.Soak, 1)
-	go func() { done <- s.whole(ctx, d) }() // ends when the adapter's calls return
+	go func() { done <- s.runWithEntity(ctx, d) }() // ends when the adapter's calls return
 	select {
 	case r := <-done:
 		return r
 	case <-ctx.Done():
 	}
-	grace := time.NewTimer(soakGrace)
+	grace := time.NewTimer(abandonAfter)
 	defer grace.Stop()
 	select {
 	case r := <-done:
 		return r
 	case <-grace.C:
-		s.log.trouble(fmt.Sprintf("calls had not returned %v after their context had ended (%v)", soakGrace, context.Cause(ctx)))
-		return s.judged(d)
+		s.log.trouble(fmt.Sprintf("calls had not returned %v after their context had ended (%v)", abandonAfter, context.Cause(ctx)))
+		return s.checkHistory(d)
 	}
 }
 
-// whole runs the soak, from creating its entity to deleting it.
-func (s *soak) whole(ctx context.Context, d target.Disturbance) report.Soak {
+// runWithEntity runs the soak, from creating its entity to deleting it.
+func (s *soak) runWithEntity(ctx context.Context, d target.Disturbance) report.Soak {
 	if err := s.ensure(ctx); err != nil {
 		return s.report(d, report.Soak{Verdict: report.Failed, Reason: err.Error(), Seconds: s.log.now().Seconds()})
 	}
 	s.run(ctx, d)
 	s.cleanup(ctx)
-	return s.judged(d)
+	return s.checkHistory(d)
 }
 
-func (s *soak) judged(d target.Disturbance) report.Soak {
-	return s.report(d, CheckSoak(s.log.end(), s.target.Boundary))
+func (s *soak) checkHistory(d target.Disturbance) report.Soak {
+	return s.report(d, CheckSoak(s.log.finish(), s.target.Boundary))
 }
 
 // report returns r with the target's and the disturbance's details added. It also passes the
@@ -107,8 +107,8 @@ func (s *soak) report(d target.Disturbance, r report.Soak) report.Soak {
 	return r
 }
 
-// tell adds a timestamped note to the history, and passes it to SoakOptions.Progress.
-func (s *soak) tell(d target.Disturbance, format string, args ...any) {
+// logStep adds a timestamped note to the history, and passes it to SoakOptions.Progress.
+func (s *soak) logStep(d target.Disturbance, format string, args ...any) {
 	step := fmt.Sprintf("%.1f s: ", s.log.now().Seconds()) + fmt.Sprintf(format, args...)
 	s.log.note(step)
 	if s.o.Progress != nil {
@@ -118,11 +118,11 @@ func (s *soak) tell(d target.Disturbance, format string, args ...any) {
 
 // ensure creates the entity, and retries until the cluster accepts it.
 func (s *soak) ensure(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, soakReady)
+	ctx, cancel := context.WithTimeout(ctx, ensureTimeout)
 	defer cancel()
 	var pause soakBackoff
 	for {
-		err := s.onConn(ctx, func(ctx context.Context, c broker.Conn) error { return c.Ensure(ctx, s.entity) })
+		err := s.withConn(ctx, func(ctx context.Context, c broker.Conn) error { return c.Ensure(ctx, s.entity) })
 		if err == nil {
 			return nil
 		}
@@ -132,16 +132,16 @@ func (s *soak) ensure(ctx context.Context) error {
 	}
 }
 
-// onConn calls do with a new connection.
-func (s *soak) onConn(ctx context.Context, do func(context.Context, broker.Conn) error) error {
-	ctx, cancel := context.WithTimeout(ctx, soakOpen)
+// withConn calls do with a new connection.
+func (s *soak) withConn(ctx context.Context, do func(context.Context, broker.Conn) error) error {
+	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
 	c, err := s.inst.Open(ctx)
 	if err != nil {
 		return err
 	}
 	err = do(ctx, c)
-	end, done := context.WithTimeout(context.WithoutCancel(ctx), soakCall)
+	end, done := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
 	defer done()
 	return errors.Join(err, c.Close(end))
 }
@@ -153,15 +153,15 @@ func (s *soak) run(ctx context.Context, d target.Disturbance) {
 	pace := newSoakPace(s.queue.batches(s.o.Batch), d.Lasts)
 	consuming, stop := context.WithCancel(ctx)
 	defer stop()
-	var publishers, consumers, striking sync.WaitGroup
+	var publishers, consumers, disturbing sync.WaitGroup
 	for n := range s.o.Consumers {
 		consumers.Go(func() { s.consume(consuming, n) })
 	}
 	for n := range s.o.Publishers {
 		publishers.Go(func() { s.publish(ctx, fmt.Sprintf("publisher %d", n), s.queue, pace) })
 	}
-	striking.Go(func() {
-		defer pace.open()
+	disturbing.Go(func() {
+		defer pace.stopPacing()
 		select {
 		case <-pace.begun:
 		case <-ctx.Done():
@@ -169,73 +169,74 @@ func (s *soak) run(ctx context.Context, d target.Disturbance) {
 			return
 		}
 		before := s.queue.accepted()
-		err := d.Strike(ctx, s.entity, func(format string, args ...any) { s.tell(d, format, args...) })
+		err := d.Strike(ctx, s.entity, func(format string, args ...any) { s.logStep(d, format, args...) })
 		if err != nil {
 			s.log.trouble(fmt.Sprintf("the disturbance failed: %v", err))
 			return
 		}
 		during := s.queue.accepted() - before
-		s.tell(d, "the cluster has recovered; %s got a successful receipt meanwhile", bench.Amount(during, "message", "messages"))
+		s.logStep(d, "the cluster has recovered; %s got a successful receipt meanwhile", bench.FormatCount(during, "message", "messages"))
 		if s.queue.accepted() == s.o.Messages {
-			s.tell(d, "all messages had been published before the cluster recovered")
+			s.logStep(d, "all messages had been published before the cluster recovered")
 		}
 	})
 	publishers.Wait()
-	striking.Wait()
-	s.queue.drained(ctx, s.quiet())
+	disturbing.Wait()
+	s.queue.waitDrained(ctx, s.idleTimeout())
 	stop()
 	consumers.Wait()
 	if ctx.Err() != nil {
 		s.log.trouble(context.Cause(ctx).Error())
 		return
 	}
-	if s.last(ctx) && !s.queue.complete() && d.Elect != nil {
-		s.elect(ctx, d)
+	if s.drainToSentinel(ctx) && !s.queue.complete() && d.Elect != nil {
+		s.forceElection(ctx, d)
 	}
 }
 
-// elect forces a leader election and drains the queue again. Some brokers deliver a dead
+// forceElection forces a leader election and drains the queue again. Some brokers deliver a dead
 // consumer's messages only after the next election.
-func (s *soak) elect(ctx context.Context, d target.Disturbance) {
-	s.tell(d, "%d messages are missing, so the soak forces a leader election", s.queue.left())
-	s.log.electing()
+func (s *soak) forceElection(ctx context.Context, d target.Disturbance) {
+	s.logStep(d, "%d messages are missing, so the soak forces a leader election", s.queue.undelivered())
+	s.log.recordElection()
 	if err := d.Elect(ctx, s.entity); err != nil {
 		s.log.trouble(fmt.Sprintf("the election failed: %v", err))
 		return
 	}
-	s.last(ctx)
-	s.tell(d, "still missing: %s", bench.Amount(s.queue.left(), "message", "messages"))
+	s.drainToSentinel(ctx)
+	s.logStep(d, "still missing: %s", bench.FormatCount(s.queue.undelivered(), "message", "messages"))
 }
 
-// quiet returns how long to wait for a new message before giving up. A dead consumer's
+// idleTimeout returns how long to wait for a new message before giving up. A dead consumer's
 // messages may be redelivered only after its lease or session.
-func (s *soak) quiet() time.Duration {
+func (s *soak) idleTimeout() time.Duration {
 	return 5*time.Second + 2*max(s.target.Lease, s.target.Session)
 }
 
-// last publishes a sentinel message and drains the queue with a new receiver. That exposes any
-// message that is redelivered despite a confirmed ack. It reports whether the sentinel arrived.
-func (s *soak) last(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second+2*s.quiet())
+// drainToSentinel publishes a sentinel message and drains the queue with a new receiver. That
+// exposes any message that is redelivered despite a confirmed ack. It reports whether the
+// sentinel arrived.
+func (s *soak) drainToSentinel(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second+2*s.idleTimeout())
 	defer cancel()
-	s.witnesses++
-	id := fmt.Sprint(soakWitness, s.witnesses)
-	witness := newSoakQueue([]string{id}, s.o.Body)
+	s.sentinels++
+	id := fmt.Sprint(sentinelPrefix, s.sentinels)
+	sentinel := newSoakQueue([]string{id}, s.o.Body)
 	pace := newSoakPace(1, 0)
-	pace.open()
-	s.publish(ctx, "the last publisher", witness, pace)
-	if witness.accepted() == 0 {
+	pace.stopPacing()
+	s.publish(ctx, "the last publisher", sentinel, pace)
+	if sentinel.accepted() == 0 {
 		s.log.trouble("the sentinel message, which marks the end of the queue, could not be published")
 		return false
 	}
 	drained := false
-	came := make(chan struct{})
+	arrived := make(chan struct{})
 	var receiving sync.WaitGroup
-	receiving.Go(func() { s.watch(ctx, id, came) })
+	receiving.Go(func() { s.watchForSentinel(ctx, id, arrived) })
 	select {
-	case <-came:
+	case <-arrived:
 		drained = true
-		s.log.drained()
+		s.log.markDrained()
 		// Wait one more lease, because unsettled messages are redelivered after it, in any
 		// order.
 		if rest := s.target.Lease; rest > 0 {
@@ -251,9 +252,9 @@ func (s *soak) last(ctx context.Context) bool {
 
 // cleanup deletes the entity. A failure is only noted.
 func (s *soak) cleanup(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), soakCleanup)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
-	err := s.onConn(ctx, func(ctx context.Context, c broker.Conn) error { return c.Delete(ctx, s.entity) })
+	err := s.withConn(ctx, func(ctx context.Context, c broker.Conn) error { return c.Delete(ctx, s.entity) })
 	if err != nil {
 		s.log.note(fmt.Sprintf("cleanup: %v", err))
 	}
@@ -269,11 +270,11 @@ func retryable(err error) bool {
 	return true
 }
 
-// soakBackoff is an exponential backoff. Its zero value starts at soakPause.
+// soakBackoff is an exponential backoff. Its zero value starts at minBackoff.
 type soakBackoff struct{ next time.Duration }
 
 // wait pauses, and returns false if ctx ends first.
 func (b *soakBackoff) wait(ctx context.Context) bool {
-	b.next = min(max(2*b.next, soakPause), soakLongest)
+	b.next = min(max(2*b.next, minBackoff), maxBackoff)
 	return sleep.For(ctx, b.next)
 }

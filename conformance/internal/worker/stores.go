@@ -31,10 +31,10 @@ type StoreSpec struct {
 // guards holds the dedup stores that a worker has opened. They process one message at a time,
 // and each store runs in its own goroutine.
 type guards struct {
-	specs []StoreSpec
-	open  []target.Guard
-	let   chan struct{} // closed to resume the stores that are paused at a step
-	ended []chan error
+	specs  []StoreSpec
+	open   []target.Guard
+	resume chan struct{} // closed to resume the stores that are paused at a step
+	ended  []chan error
 }
 
 func openGuards(ctx context.Context, specs []StoreSpec) (*guards, error) {
@@ -58,8 +58,9 @@ func openGuards(ctx context.Context, specs []StoreSpec) (*guards, error) {
 	return g, nil
 }
 
-// do executes a command from the probe that concerns the stores: "deliver", "reach" or "finish".
-func (g *guards) do(ctx context.Context, command string, d *broker.Delivery) (Event, error) {
+// execute executes a command from the probe that concerns the stores: "deliver", "reach" or
+// "finish".
+func (g *guards) execute(ctx context.Context, command string, d *broker.Delivery) (Event, error) {
 	verb, rest, _ := strings.Cut(command, " ")
 	switch verb {
 	case "deliver":
@@ -71,7 +72,7 @@ func (g *guards) do(ctx context.Context, command string, d *broker.Delivery) (Ev
 		d.ID, d.Copy, d.Position = m.ID, m.Copy, m.Position
 		return Event{Event: "delivery", ID: d.ID}, nil
 	case "reach":
-		return Event{Event: "reached", ID: d.ID}, g.reach(ctx, d, target.Step(rest))
+		return Event{Event: "reached", ID: d.ID}, g.runToStep(ctx, d, target.Step(rest))
 	case "finish":
 		return Event{Event: "finished", ID: d.ID, Said: g.finish()}, nil
 	}
@@ -86,22 +87,22 @@ type Delivery struct {
 	Position broker.Position `json:"position"`
 }
 
-// reach starts to apply the effect of d through each store, and returns when all of them
+// runToStep starts to apply the effect of d through each store, and returns when all of them
 // are paused at the step.
-func (g *guards) reach(ctx context.Context, d *broker.Delivery, at target.Step) error {
-	let := make(chan struct{})
-	g.let, g.ended = let, nil
+func (g *guards) runToStep(ctx context.Context, d *broker.Delivery, at target.Step) error {
+	resume := make(chan struct{})
+	g.resume, g.ended = resume, nil
 	m, position := d.Message, d.Position
 	for i, guard := range g.open {
 		arrived, ended := make(chan struct{}), make(chan error, 1)
 		arrive := sync.OnceFunc(func() { close(arrived) })
 		g.ended = append(g.ended, ended)
 		go func() {
-			ended <- begin(ctx, arrived, func() error {
+			ended <- applyUntilStep(ctx, arrived, func() error {
 				return guard.Apply(ctx, m, position, func(s target.Step) {
 					if s == at {
 						arrive()
-						<-let
+						<-resume
 					}
 				})
 			})
@@ -109,7 +110,7 @@ func (g *guards) reach(ctx context.Context, d *broker.Delivery, at target.Step) 
 		select {
 		case <-arrived:
 		case err := <-ended:
-			return fmt.Errorf("%s on %s: Apply returned before it reached the step %q: %w", g.specs[i].Kind, g.specs[i].Name, at, orEnded(err))
+			return fmt.Errorf("%s on %s: Apply returned before it reached the step %q: %w", g.specs[i].Kind, g.specs[i].Name, at, errOrAckable(err))
 		case <-time.After(20 * time.Second):
 			return fmt.Errorf("%s on %s: Apply did not reach the step %q within 20 s", g.specs[i].Kind, g.specs[i].Name, at)
 		}
@@ -117,10 +118,10 @@ func (g *guards) reach(ctx context.Context, d *broker.Delivery, at target.Step) 
 	return nil
 }
 
-// begin calls apply, and returns its error. If apply returns ErrAgain before arrived is closed,
-// begin retries it for up to RetryFor. A database may be slow to notice that the consumer that
-// had reserved the message has died.
-func begin(ctx context.Context, arrived <-chan struct{}, apply func() error) error {
+// applyUntilStep calls apply, and returns its error. If apply returns ErrAgain before arrived is
+// closed, it is retried for up to RetryFor. A database may be slow to notice that the consumer
+// that had reserved the message has died.
+func applyUntilStep(ctx context.Context, arrived <-chan struct{}, apply func() error) error {
 	for deadline := time.Now().Add(RetryFor); ; {
 		err := apply()
 		select {
@@ -134,7 +135,7 @@ func begin(ctx context.Context, arrived <-chan struct{}, apply func() error) err
 	}
 }
 
-func orEnded(err error) error {
+func errOrAckable(err error) error {
 	if err == nil {
 		err = errors.New("the store reports that the message may be acked")
 	}
@@ -143,7 +144,7 @@ func orEnded(err error) error {
 
 // finish resumes the paused stores, and returns each one's result as text.
 func (g *guards) finish() []string {
-	close(g.let)
+	close(g.resume)
 	said := make([]string, len(g.ended))
 	for i, ended := range g.ended {
 		said[i] = Verdict(<-ended)

@@ -146,10 +146,10 @@ const (
 	txnCommitWithin = 10 * time.Second
 )
 
-// hold is the main loop of a worker that holds transactions. The command "bring" runs
+// holdTransactions is the main loop of a worker that holds transactions. The command "bring" runs
 // transactions up to a step, "commit" commits one, and "begin-commit" starts a commit without
 // waiting for its outcome. The loop ends when stdin ends.
-func (s Spec) hold(ctx context.Context, stdin io.Reader) error {
+func (s Spec) holdTransactions(ctx context.Context, stdin io.Reader) error {
 	broken, err := mutants.Lookup(s.Mutant)
 	if err != nil {
 		return err
@@ -168,7 +168,7 @@ func (s Spec) hold(ctx context.Context, stdin io.Reader) error {
 	in := bufio.NewScanner(stdin)
 	in.Buffer(nil, 1<<20)
 	for in.Scan() {
-		e, err := h.do(ctx, in.Text())
+		e, err := h.execute(ctx, in.Text())
 		if err != nil {
 			return err
 		}
@@ -179,7 +179,7 @@ func (s Spec) hold(ctx context.Context, stdin io.Reader) error {
 	return in.Err()
 }
 
-func (h *TxnHolder) do(ctx context.Context, command string) (Event, error) {
+func (h *TxnHolder) execute(ctx context.Context, command string) (Event, error) {
 	verb, rest, _ := strings.Cut(command, " ")
 	switch verb {
 	case "bring":

@@ -31,7 +31,7 @@ var Ready atomic.Bool
 // Outcome returns the outcome that the event carries.
 func (e Event) Outcome() broker.Outcome {
 	o := broker.Outcome{State: e.State}
-	switch kind := kinds[e.Kind]; {
+	switch kind := errorKinds[e.Kind]; {
 	case kind != nil:
 		o.Err = fmt.Errorf("%w: %s", kind, e.Note)
 	case e.Note != "":
@@ -69,7 +69,7 @@ type Event struct {
 	State   broker.State `json:"state,omitempty"`
 	Note    string       `json:"note,omitempty"`
 	Said    []string     `json:"said,omitempty"` // each store's result
-	// Kind identifies the outcome's error, as a key of kinds.
+	// Kind identifies the outcome's error, as a key of errorKinds.
 	Kind string    `json:"kind,omitempty"`
 	Held []TxnHeld `json:"held,omitempty"`
 }
@@ -84,7 +84,7 @@ func run(s Spec) error {
 		return s.Pipeline.run(ctx, json.NewEncoder(os.Stdout))
 	}
 	if s.Holds {
-		return s.hold(ctx, os.Stdin)
+		return s.holdTransactions(ctx, os.Stdin)
 	}
 	open, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
@@ -126,7 +126,7 @@ func run(s Spec) error {
 				e.Note, e.Kind = o.Err.Error(), kindOf(o.Err)
 			}
 		default: // a command for the stores
-			if e, err = stores.do(ctx, in.Text(), &d); err != nil {
+			if e, err = stores.execute(ctx, in.Text(), &d); err != nil {
 				return err
 			}
 		}
@@ -179,12 +179,12 @@ func (s Spec) connect(ctx context.Context) (broker.Conn, error) {
 	}
 }
 
-// kinds lists, by name, the errors that still match with errors.Is after a worker has sent them
-// to the probe.
-var kinds = map[string]error{"unsupported": broker.ErrUnsupported, "conflict": broker.ErrConflict, "fenced": broker.ErrFenced}
+// errorKinds lists, by name, the errors that still match with errors.Is after a worker has sent
+// them to the probe.
+var errorKinds = map[string]error{"unsupported": broker.ErrUnsupported, "conflict": broker.ErrConflict, "fenced": broker.ErrFenced}
 
 func kindOf(err error) string {
-	for name, kind := range kinds {
+	for name, kind := range errorKinds {
 		if errors.Is(err, kind) {
 			return name
 		}

@@ -45,40 +45,40 @@ var timeoutLossProbe = bench.Probe{
 // must all report it. Finally the probe regenerates the output from the previous checkpoint, to
 // confirm that the reported loss was real.
 func probeTimeoutLoss(ctx context.Context, b *bench.Bench) (err error) {
-	p, err := pipe(ctx, b, false, boundary.CheckpointTimeoutLoss)
+	p, err := newPipelineBench(ctx, b, false, boundary.CheckpointTimeoutLoss)
 	if p == nil || err != nil {
 		return err
 	}
 	// Set the durations before the first run, because the Kafka emulator keeps the first
 	// timeout that a transactional ID requests (KAF-F-421).
-	usual := p.p
-	p.p.Interval, p.p.Steps, p.p.Away = lossInterval, lossSteps, lossAway
-	refused, err := p.trial(ctx)
+	usual := p.config
+	p.config.Interval, p.config.Steps, p.config.Away = lossInterval, lossSteps, lossAway
+	refused, err := p.tryStart(ctx)
 	if err != nil {
 		return err
 	}
 	if refused != nil {
-		p.unsupported(refused, boundary.CheckpointTimeoutLoss)
+		p.answerUnsupported(refused, boundary.CheckpointTimeoutLoss)
 		return nil
 	}
-	checked, err := p.checksBudget(ctx)
+	checked, err := p.checkDowntimeLimit(ctx)
 	if err != nil {
 		return err
 	}
 	// The lost checkpoint covers the last two messages. The previous checkpoint survives.
-	p.p.Batch = 2
+	p.config.Batch = 2
 	left := 4
 	if checked == "" {
 		left-- // the refused pipeline left one message unread
 	}
-	if _, err := p.feed(ctx, left); err != nil {
+	if _, err := p.publishInput(ctx, left); err != nil {
 		return err
 	}
 	if err := p.killAt(ctx, target.Recorded, 1); err != nil {
 		return err
 	}
 	killed := time.Now()
-	if err := p.collectOpen(ctx); err != nil {
+	if err := p.awaitTransactionEnd(ctx); err != nil {
 		return err
 	}
 	gone := p.missing()
@@ -87,28 +87,28 @@ func probeTimeoutLoss(ctx context.Context, b *bench.Bench) (err error) {
 		b.Answer(boundary.CheckpointTimeoutLoss, boundary.Kept, "the output was delivered, although no process committed it")
 		return nil
 	}
-	p.p = usual
-	p.p.Batch = 1
-	next, err := p.feed(ctx, 1)
+	p.config = usual
+	p.config.Batch = 1
+	next, err := p.publishInput(ctx, 1)
 	if err != nil {
 		return err
 	}
-	told, why, err := p.told(ctx, next[0].ID)
+	told, why, err := p.restartAfterLoss(ctx, next[0].ID)
 	if err != nil {
 		return err
 	}
-	why = fmt.Sprintf("the broker dropped the output of %s after %s; %s", bench.Amount(len(gone), "message", "messages"), time.Since(killed).Round(time.Millisecond), why)
+	why = fmt.Sprintf("the broker dropped the output of %s after %s; %s", bench.FormatCount(len(gone), "message", "messages"), time.Since(killed).Round(time.Millisecond), why)
 	if !told {
 		b.Answer(boundary.CheckpointTimeoutLoss, boundary.LostInSilence, "%s", why)
 		return nil
 	}
-	p.p.Rewind = true
+	p.config.Rewind = true
 	r := p.start(ctx, nil)
-	defer func() { err = errors.Join(err, p.ended(r)) }()
+	defer func() { err = errors.Join(err, p.stopAndCheck(r)) }()
 	if err := p.collect(ctx, r); err != nil {
 		return err
 	}
-	found, again := p.multiplicity()
+	found, again := p.judgeOutputs()
 	if found != boundary.Once {
 		return fmt.Errorf("%s; after a rerun to regenerate the lost output: %s", why, again)
 	}
@@ -120,13 +120,13 @@ func probeTimeoutLoss(ctx context.Context, b *bench.Bench) (err error) {
 	return nil
 }
 
-// checksBudget checks that a pipeline is refused at startup if its Away is longer than any
+// checkDowntimeLimit checks that a pipeline is refused at startup if its Away is longer than any
 // broker keeps a transaction open. It returns "" if so, and otherwise describes the problem.
-func (p *piped) checksBudget(ctx context.Context) (wrong string, err error) {
-	before := p.p
-	defer func() { p.p = before }()
-	p.p.Away = lossTooLong
-	refused, err := p.trial(ctx)
+func (p *pipelineBench) checkDowntimeLimit(ctx context.Context) (wrong string, err error) {
+	before := p.config
+	defer func() { p.config = before }()
+	p.config.Away = lossTooLong
+	refused, err := p.tryStart(ctx)
 	switch {
 	case err != nil:
 		return "", err
@@ -137,41 +137,41 @@ func (p *piped) checksBudget(ctx context.Context) (wrong string, err error) {
 	return "", nil
 }
 
-// collectOpen waits until the broker has ended the killed pipeline's open transaction. It
+// awaitTransactionEnd waits until the broker has ended the killed pipeline's open transaction. It
 // publishes a message to the output topic, and reads until that message arrives. The broker
 // delivers it only after the transaction has ended.
-func (p *piped) collectOpen(ctx context.Context) error {
-	behind := p.Message()
-	if _, err := p.MustPublish(ctx, p.out.Pub, behind); err != nil {
+func (p *pipelineBench) awaitTransactionEnd(ctx context.Context) error {
+	sentinel := p.Message()
+	if _, err := p.MustPublish(ctx, p.out.Pub, sentinel); err != nil {
 		return err
 	}
-	for deadline := time.Now().Add(40 * time.Second); len(p.seen[behind.ID]) == 0; {
-		ids, err := p.take(ctx, time.Until(deadline))
+	for deadline := time.Now().Add(40 * time.Second); len(p.seen[sentinel.ID]) == 0; {
+		ids, err := p.receiveOutput(ctx, time.Until(deadline))
 		switch {
 		case err != nil:
 			return err
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case len(ids) == 0:
-			return fmt.Errorf("%q, published after the open transaction, never arrived: the broker keeps the transaction beyond the requested timeout", behind.ID)
+			return fmt.Errorf("%q, published after the open transaction, never arrived: the broker keeps the transaction beyond the requested timeout", sentinel.ID)
 		}
 	}
 	return nil
 }
 
-// told restarts the pipeline after output was lost. It runs until the pipeline fails, or until
-// it outputs the message whose ID is later. It returns whether the pipeline reported the loss,
-// and a description for the evidence.
-func (p *piped) told(ctx context.Context, later string) (bool, string, error) {
+// restartAfterLoss restarts the pipeline after output was lost. It runs until the pipeline
+// fails, or until it outputs the message whose ID is later. It returns whether the pipeline
+// reported the loss, and a description for the evidence.
+func (p *pipelineBench) restartAfterLoss(ctx context.Context, later string) (bool, string, error) {
 	r := p.start(ctx, nil)
 	defer r.end()
 	for len(p.seen[later]) == 0 {
 		select {
 		case <-r.ended:
-			return p.judge(r)
+			return p.checkLossReport(r)
 		default:
 		}
-		if _, err := p.take(ctx, 100*time.Millisecond); err != nil {
+		if _, err := p.receiveOutput(ctx, 100*time.Millisecond); err != nil {
 			return false, "", err
 		}
 		if ctx.Err() != nil {
@@ -181,9 +181,9 @@ func (p *piped) told(ctx context.Context, later string) (bool, string, error) {
 	return false, fmt.Sprintf("the next process continued without that output, and wrote the output of the later message %q; its error log: %q", later, r.logs.String()), nil
 }
 
-// judge checks that the pipeline r, which has ended, reported the loss in its error, its log and
-// its metrics. It also returns a description for the evidence.
-func (p *piped) judge(r *running) (bool, string, error) {
+// checkLossReport checks that the pipeline r, which has ended, reported the loss in its error,
+// its log and its metrics. It also returns a description for the evidence.
+func (p *pipelineBench) checkLossReport(r *pipelineRun) (bool, string, error) {
 	switch losses, rate := r.metric(metricLosses), r.metric(metricAbortRate); {
 	case !errors.Is(r.err, target.ErrOutputLost):
 		return false, "", fmt.Errorf("the pipeline ended with an error other than the loss: %w", r.err)
@@ -196,8 +196,8 @@ func (p *piped) judge(r *running) (bool, string, error) {
 	}
 }
 
-// crossingSteps lists, by sink, the steps at which probeCrossBroker kills the pipeline.
-var crossingSteps = map[target.PipelineSink][]target.PipelineStep{
+// crossBrokerSteps lists, by sink, the steps at which probeCrossBroker kills the pipeline.
+var crossBrokerSteps = map[target.PipelineSink][]target.PipelineStep{
 	target.Transacted: {target.Prepared, target.Recorded, target.Committed},
 	target.Relayed:    {target.Prepared, target.Recorded, target.PipelineRelay},
 }
@@ -221,11 +221,11 @@ var crossBrokerProbe = bench.Probe{
 // sent but not yet marked as sent. The last process runs to completion, and the probe
 // counts the outputs.
 func probeCrossBroker(ctx context.Context, b *bench.Bench) (err error) {
-	p, err := pipe(ctx, b, true, boundary.PipelineCrossBroker)
+	p, err := newPipelineBench(ctx, b, true, boundary.PipelineCrossBroker)
 	if p == nil || err != nil {
 		return err
 	}
-	refused, err := p.trial(ctx)
+	refused, err := p.tryStart(ctx)
 	if err != nil {
 		return err
 	}
@@ -234,12 +234,12 @@ func probeCrossBroker(ctx context.Context, b *bench.Bench) (err error) {
 		if !errors.Is(refused, broker.ErrUnsupported) {
 			return refused
 		}
-		how, p.p.Sink = "through an outbox and a relay", target.Relayed
+		how, p.config.Sink = "through an outbox and a relay", target.Relayed
 	}
-	p.p.Batch, p.p.Interval = 1, visibleInterval
-	steps := crossingSteps[p.p.Sink]
+	p.config.Batch, p.config.Interval = 1, visibleInterval
+	steps := crossBrokerSteps[p.config.Sink]
 	for _, at := range steps {
-		if _, err := p.feed(ctx, 1); err != nil {
+		if _, err := p.publishInput(ctx, 1); err != nil {
 			return err
 		}
 		if err := p.killAt(ctx, at, 0); err != nil {
@@ -247,15 +247,15 @@ func probeCrossBroker(ctx context.Context, b *bench.Bench) (err error) {
 		}
 	}
 	// This message has the same key, so any resent output arrives before it.
-	if _, err := p.feed(ctx, 1); err != nil {
+	if _, err := p.publishInput(ctx, 1); err != nil {
 		return err
 	}
 	r := p.start(ctx, nil)
-	defer func() { err = errors.Join(err, p.ended(r)) }()
+	defer func() { err = errors.Join(err, p.stopAndCheck(r)) }()
 	if err := p.collect(ctx, r); err != nil {
 		return err
 	}
-	found, why := p.multiplicity()
+	found, why := p.judgeOutputs()
 	b.Answer(boundary.PipelineCrossBroker, found, "the pipeline writes %s, and was killed at the steps %q: %s", how, steps, why)
 	return nil
 }

@@ -18,16 +18,16 @@ import (
 	"github.com/onceline/onceline/conformance/target"
 )
 
-// piped is the bench of a pipeline probe. It adds the pipeline's configuration, its checkpoint
-// store, and its input and output.
-type piped struct {
+// pipelineBench is the bench of a pipeline probe. It adds the pipeline's configuration, its
+// checkpoint store, and its input and output.
+type pipelineBench struct {
 	*bench.Bench
-	store target.Store
-	p     target.Pipeline
-	input broker.Publisher // publishes to the pipeline's source
-	out   bench.Endpoints  // the pipeline's output entity
-	sent  []broker.Message // the input so far
-	seen  map[string][]string
+	store  target.Store
+	config target.Pipeline
+	input  broker.Publisher // publishes to the pipeline's source
+	out    bench.Endpoints  // the pipeline's output entity
+	sent   []broker.Message // the input so far
+	seen   map[string][]string
 }
 
 // The defaults of Pipeline.Interval, Steps and Away, for probes that don't test them. They are
@@ -38,15 +38,15 @@ const (
 	pipelineAway     = time.Minute
 )
 
-// pipelineDone is how long the last process of a pipeline may take to finish the
+// finishTimeout is how long the last process of a pipeline may take to finish the
 // remaining input.
-const pipelineDone = 40 * time.Second
+const finishTimeout = 40 * time.Second
 
-// pipe sets up a pipeline that writes to the probe's broker. It reads from the same
-// broker, or from another one if crossing is true. If no pipeline can run, pipe marks the
+// newPipelineBench sets up a pipeline that writes to the probe's broker. It reads from the same
+// broker, or from another one if crossBroker is true. If no pipeline can run, it marks the
 // claims as not verifiable and returns nil.
-func pipe(ctx context.Context, b *bench.Bench, crossing bool, claims ...boundary.Claim) (*piped, error) {
-	p := &piped{Bench: b, seen: map[string][]string{}}
+func newPipelineBench(ctx context.Context, b *bench.Bench, crossBroker bool, claims ...boundary.Claim) (*pipelineBench, error) {
+	p := &pipelineBench{Bench: b, seen: map[string][]string{}}
 	why := "the target has no store for checkpoints"
 	for _, s := range b.Target.Stores {
 		if s.Kind == target.Checkpoints {
@@ -79,26 +79,28 @@ func pipe(ctx context.Context, b *bench.Bench, crossing bool, claims ...boundary
 	if p.out.Rcv, err = c.OpenReceiver(ctx, written.Subscription); err != nil {
 		return nil, err
 	}
-	p.p = target.Pipeline{Address: made.Address, Sink: target.Transacted, To: end(b), Topic: written.Topic,
+	p.config = target.Pipeline{Address: made.Address, Sink: target.Transacted, To: brokerEnd(b), Topic: written.Topic,
 		Interval: pipelineInterval, Steps: pipelineSteps, Away: pipelineAway}
-	if crossing {
-		return p, p.beside(ctx)
+	if crossBroker {
+		return p, p.useSecondBroker(ctx)
 	}
 	c, err = b.Ensure(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
 	p.input, err = b.Publisher(ctx, c)
-	p.p.From, p.p.Source = end(b), b.Entity.Subscription
+	p.config.From, p.config.Source = brokerEnd(b), b.Entity.Subscription
 	return p, err
 }
 
-// end returns the broker under test as one end of a pipeline.
-func end(b *bench.Bench) target.End { return target.End{URL: b.Instance.URL, Open: b.Instance.Open} }
+// brokerEnd returns the broker under test as one end of a pipeline.
+func brokerEnd(b *bench.Bench) target.End {
+	return target.End{URL: b.Instance.URL, Open: b.Instance.Open}
+}
 
-// beside starts a second broker and makes it the pipeline's source. The bench stops it after the
-// probe.
-func (p *piped) beside(ctx context.Context) error {
+// useSecondBroker starts a second broker and makes it the pipeline's source. The bench stops it
+// after the probe.
+func (p *pipelineBench) useSecondBroker(ctx context.Context) error {
 	other, err := p.store.Pipelines.Beside(ctx, p.Target.Broker)
 	if err != nil {
 		return fmt.Errorf("start another broker: %w", err)
@@ -112,13 +114,13 @@ func (p *piped) beside(ctx context.Context) error {
 		return fmt.Errorf("ensure %s on the other broker: %w", e.Topic, err)
 	}
 	p.input, err = c.OpenPublisher(ctx, e.Topic)
-	p.p.From, p.p.Source = target.End{URL: other.URL, Open: other.Open}, e.Subscription
+	p.config.From, p.config.Source = target.End{URL: other.URL, Open: other.Open}, e.Subscription
 	p.Note("the pipeline reads another broker, %v", other.Versions)
 	return err
 }
 
-// feed publishes n messages to the pipeline's source.
-func (p *piped) feed(ctx context.Context, n int) ([]broker.Message, error) {
+// publishInput publishes n messages to the pipeline's source.
+func (p *pipelineBench) publishInput(ctx context.Context, n int) ([]broker.Message, error) {
 	ms := p.Messages(n)
 	for i := range ms {
 		ms[i].Key = "k" // some brokers keep order only within a key
@@ -128,13 +130,13 @@ func (p *piped) feed(ctx context.Context, n int) ([]broker.Message, error) {
 	return ms, err
 }
 
-// running is a pipeline that runs in this process.
-type running struct {
-	probe *piped
+// pipelineRun is a pipeline that runs in this process.
+type pipelineRun struct {
+	probe *pipelineBench
 	stop  context.CancelFunc
 	ended chan struct{}
 	err   error // the result of Run; valid once ended is closed
-	logs  *loud
+	logs  *logBuffer
 
 	mu      sync.Mutex
 	metrics map[string]float64
@@ -142,10 +144,10 @@ type running struct {
 
 // start runs the pipeline in this process. If step is not nil, it is called at each of
 // the pipeline's steps.
-func (p *piped) start(ctx context.Context, step func(ctx context.Context, at target.PipelineStep) error) *running {
+func (p *pipelineBench) start(ctx context.Context, step func(ctx context.Context, at target.PipelineStep) error) *pipelineRun {
 	ctx, cancel := context.WithCancel(ctx)
-	r := &running{probe: p, stop: cancel, ended: make(chan struct{}), logs: &loud{}, metrics: map[string]float64{}}
-	run := p.p
+	r := &pipelineRun{probe: p, stop: cancel, ended: make(chan struct{}), logs: &logBuffer{}, metrics: map[string]float64{}}
+	run := p.config
 	run.Log = slog.New(slog.NewTextHandler(r.logs, &slog.HandlerOptions{Level: slog.LevelError}))
 	run.Metric = func(name string, v float64) {
 		r.mu.Lock()
@@ -170,42 +172,42 @@ func (p *piped) start(ctx context.Context, step func(ctx context.Context, at tar
 }
 
 // end stops the pipeline and returns the result of Run.
-func (r *running) end() error {
+func (r *pipelineRun) end() error {
 	r.stop()
 	<-r.ended
 	return r.err
 }
 
-func (r *running) metric(name string) float64 {
+func (r *pipelineRun) metric(name string) float64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.metrics[name]
 }
 
-// loud collects the pipeline's error log.
-type loud struct {
+// logBuffer collects the pipeline's error log.
+type logBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 }
 
-func (l *loud) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(p)
 }
 
-func (l *loud) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.String()
 }
 
-// trial checks whether the broker supports the pipeline. It publishes one message and starts the
+// tryStart checks whether the broker supports the pipeline. It publishes one message and starts the
 // pipeline. If the pipeline needs an unsupported feature, it fails before it reads anything, and
-// trial returns that error as refused. Otherwise the pipeline reads the message, and takes a
-// checkpoint when trial stops it.
-func (p *piped) trial(ctx context.Context) (refused error, err error) {
-	if _, err := p.feed(ctx, 1); err != nil {
+// tryStart returns that error as refused. Otherwise the pipeline reads the message, and takes a
+// checkpoint when tryStart stops it.
+func (p *pipelineBench) tryStart(ctx context.Context) (refused error, err error) {
+	if _, err := p.publishInput(ctx, 1); err != nil {
 		return nil, err
 	}
 	var once sync.Once
@@ -216,7 +218,7 @@ func (p *piped) trial(ctx context.Context) (refused error, err error) {
 		}
 		return nil
 	})
-	defer func() { err = errors.Join(err, p.ended(r)) }()
+	defer func() { err = errors.Join(err, p.stopAndCheck(r)) }()
 	select {
 	case <-read:
 		return nil, nil
@@ -231,9 +233,9 @@ func (p *piped) trial(ctx context.Context) (refused error, err error) {
 	}
 }
 
-// ended stops r and returns its error. It returns nil for an unsupported configuration or a
+// stopAndCheck stops r and returns its error. It returns nil for an unsupported configuration or a
 // reported loss, because those are answers and not failures of the probe.
-func (p *piped) ended(r *running) error {
+func (p *pipelineBench) stopAndCheck(r *pipelineRun) error {
 	err := r.end()
 	if errors.Is(err, broker.ErrUnsupported) || errors.Is(err, broker.ErrInvalid) || errors.Is(err, target.ErrOutputLost) {
 		return nil
@@ -241,20 +243,20 @@ func (p *piped) ended(r *running) error {
 	return err
 }
 
-// unsupported answers the claims with Unsupported, and cites the refusal.
-func (p *piped) unsupported(refused error, ids ...boundary.Claim) {
+// answerUnsupported answers the claims with Unsupported, and cites the refusal.
+func (p *pipelineBench) answerUnsupported(refused error, ids ...boundary.Claim) {
 	for _, id := range ids {
 		p.Answer(id, boundary.Unsupported, "the pipeline is refused before it reads anything: %v", refused)
 	}
 }
 
-// errCut is the error with which simulateKillAt fails a step.
-var errCut = errors.New("the probe stopped the pipeline to simulate a kill")
+// errSimulatedKill is the error with which simulateKillAt fails a step.
+var errSimulatedKill = errors.New("the probe stopped the pipeline to simulate a kill")
 
-// cutAt is the substitute for killAt if a child process can't reach the broker. It runs the
-// pipeline in this process. At the step, it cancels the pipeline's context and fails the step,
-// so that no later step runs.
-func (p *piped) cutAt(ctx context.Context, at target.PipelineStep, skip int) error {
+// simulateKillAt is the substitute for killAt if a child process can't reach the broker. It runs
+// the pipeline in this process. At the step, it cancels the pipeline's context and fails the
+// step, so that no later step runs.
+func (p *pipelineBench) simulateKillAt(ctx context.Context, at target.PipelineStep, skip int) error {
 	p.Note("The pipeline runs in the suite's own process. A kill is simulated by stopping it at the step.")
 	held, cut := make(chan struct{}), make(chan struct{})
 	var once sync.Once
@@ -267,7 +269,7 @@ func (p *piped) cutAt(ctx context.Context, at target.PipelineStep, skip int) err
 		}
 		once.Do(func() { close(held) })
 		<-cut
-		return errCut
+		return errSimulatedKill
 	})
 	end := func() {
 		r.stop()
@@ -291,11 +293,11 @@ func (p *piped) cutAt(ctx context.Context, at target.PipelineStep, skip int) err
 // follows. It first waits for the output of the last input, which shows that the pipeline has
 // processed all earlier inputs. It then waits a little longer for any output that is still
 // missing.
-func (p *piped) collect(ctx context.Context, r *running) error {
+func (p *pipelineBench) collect(ctx context.Context, r *pipelineRun) error {
 	last := p.sent[len(p.sent)-1].ID
-	within := pipelineDone + p.Target.Session // a killed process's session may have to expire first
+	within := finishTimeout + p.Target.Session // a killed process's session may have to expire first
 	for deadline := time.Now().Add(within); len(p.seen[last]) == 0; {
-		if _, err := p.take(ctx, p.Patience()/4); err != nil {
+		if _, err := p.receiveOutput(ctx, p.Patience()/4); err != nil {
 			return err
 		}
 		select {
@@ -310,28 +312,28 @@ func (p *piped) collect(ctx context.Context, r *running) error {
 		}
 	}
 	for deadline := time.Now().Add(2 * p.Patience()); len(p.missing()) > 0 && time.Now().Before(deadline) && ctx.Err() == nil; {
-		if _, err := p.take(ctx, time.Until(deadline)); err != nil {
+		if _, err := p.receiveOutput(ctx, time.Until(deadline)); err != nil {
 			return err
 		}
 	}
-	return p.Drain(ctx, p.out.Pub, p.out.Rcv, p.note, func() bool { return true })
+	return p.Drain(ctx, p.out.Pub, p.out.Rcv, p.recordOutput, func() bool { return true })
 }
 
-// take receives and acks the available output, and returns its IDs.
-func (p *piped) take(ctx context.Context, within time.Duration) (ids []string, err error) {
+// receiveOutput receives and acks the available output, and returns its IDs.
+func (p *pipelineBench) receiveOutput(ctx context.Context, within time.Duration) (ids []string, err error) {
 	ds, err := p.Receive(ctx, p.out.Rcv, 64, within)
 	if err != nil || len(ds) == 0 {
 		return nil, err
 	}
 	for i := range ds {
-		p.note(&ds[i])
+		p.recordOutput(&ds[i])
 		ids = append(ids, ds[i].ID)
 	}
 	return ids, p.MustAckAll(ctx, p.out.Rcv, ds)
 }
 
 // missing returns the IDs of the inputs whose output hasn't arrived.
-func (p *piped) missing() (ids []string) {
+func (p *pipelineBench) missing() (ids []string) {
 	for _, m := range p.sent {
 		if len(p.seen[m.ID]) == 0 {
 			ids = append(ids, m.ID)
@@ -340,12 +342,14 @@ func (p *piped) missing() (ids []string) {
 	return ids
 }
 
-func (p *piped) note(d *broker.Delivery) { p.seen[d.ID] = append(p.seen[d.ID], string(d.Body)) }
+func (p *pipelineBench) recordOutput(d *broker.Delivery) {
+	p.seen[d.ID] = append(p.seen[d.ID], string(d.Body))
+}
 
-// multiplicity returns Lost, Twice or Once for the pipeline's outputs, and a description. A loss
+// judgeOutputs returns Lost, Twice or Once for the pipeline's outputs, and a description. A loss
 // takes precedence over a duplicate. The body of each output is the pipeline's count of its
 // inputs, so a wrong number shows that the state missed a message or counted one twice.
-func (p *piped) multiplicity() (boundary.Answer, string) {
+func (p *pipelineBench) judgeOutputs() (boundary.Answer, string) {
 	var lost, doubled, short, over []string
 	for i, m := range p.sent {
 		numbers := p.seen[m.ID]
@@ -364,22 +368,22 @@ func (p *piped) multiplicity() (boundary.Answer, string) {
 			}
 		}
 	}
-	all := bench.Amount(len(p.sent), "message", "messages")
+	all := bench.FormatCount(len(p.sent), "message", "messages")
 	switch {
 	case len(lost) > 0:
-		return boundary.Lost, fmt.Sprintf("of %s, %d have no output: %s", all, len(lost), few(lost))
+		return boundary.Lost, fmt.Sprintf("of %s, %d have no output: %s", all, len(lost), formatFirstFew(lost))
 	case len(short) > 0:
-		return boundary.Lost, fmt.Sprintf("of %s, %d have too low a number, because the state missed earlier messages: %s", all, len(short), few(short))
+		return boundary.Lost, fmt.Sprintf("of %s, %d have too low a number, because the state missed earlier messages: %s", all, len(short), formatFirstFew(short))
 	case len(doubled) > 0:
-		return boundary.Twice, fmt.Sprintf("of %s, %d have their output stored more than once: %s", all, len(doubled), few(doubled))
+		return boundary.Twice, fmt.Sprintf("of %s, %d have their output stored more than once: %s", all, len(doubled), formatFirstFew(doubled))
 	case len(over) > 0:
-		return boundary.Twice, fmt.Sprintf("of %s, %d have too high a number, because the state counted some messages twice: %s", all, len(over), few(over))
+		return boundary.Twice, fmt.Sprintf("of %s, %d have too high a number, because the state counted some messages twice: %s", all, len(over), formatFirstFew(over))
 	}
 	return boundary.Once, fmt.Sprintf("each of %s was counted once, and its output was stored once with the right number", all)
 }
 
-// few formats the first three elements of a list.
-func few(of []string) string {
+// formatFirstFew formats the first three elements of a list.
+func formatFirstFew(of []string) string {
 	const most = 3
 	if len(of) > most {
 		return fmt.Sprintf("%q and more", of[:most])
@@ -395,12 +399,12 @@ const (
 
 // killAt runs the pipeline in a child process, and kills it when it reaches the step at. It
 // ignores the first skip times that the pipeline reaches that step.
-func (p *piped) killAt(ctx context.Context, at target.PipelineStep, skip int) error {
-	if p.p.To.URL == "" {
-		return p.cutAt(ctx, at, skip)
+func (p *pipelineBench) killAt(ctx context.Context, at target.PipelineStep, skip int) error {
+	if p.config.To.URL == "" {
+		return p.simulateKillAt(ctx, at, skip)
 	}
-	w, err := p.StartWorker(ctx, "a pipeline", worker.Spec{Pipeline: &worker.PipelineSpec{Store: p.store.Name, Address: p.p.Address, Sink: p.p.Sink,
-		From: p.p.From.URL, Source: p.p.Source, To: p.p.To.URL, Topic: p.p.Topic, Interval: p.p.Interval, Batch: p.p.Batch, Steps: p.p.Steps, Away: p.p.Away, Hold: at, Skip: skip}})
+	w, err := p.StartWorker(ctx, "a pipeline", worker.Spec{Pipeline: &worker.PipelineSpec{Store: p.store.Name, Address: p.config.Address, Sink: p.config.Sink,
+		From: p.config.From.URL, Source: p.config.Source, To: p.config.To.URL, Topic: p.config.Topic, Interval: p.config.Interval, Batch: p.config.Batch, Steps: p.config.Steps, Away: p.config.Away, Hold: at, Skip: skip}})
 	if err != nil {
 		return err
 	}

@@ -27,8 +27,8 @@ func TestMultiplicity(t *testing.T) {
 		{map[string][]string{"a": {"1"}, "b": {"garbled"}, "c": {"3"}}, boundary.Lost, `"b as number garbled"`},
 		{map[string][]string{"a": {"1", "1"}, "c": {"3"}}, boundary.Lost, `["b"]`}, // the worse of the two
 	} {
-		p := &piped{sent: []broker.Message{{ID: "a"}, {ID: "b"}, {ID: "c"}}, seen: c.seen}
-		if got, why := p.multiplicity(); got != c.want || !strings.Contains(why, c.says) {
+		p := &pipelineBench{sent: []broker.Message{{ID: "a"}, {ID: "b"}, {ID: "c"}}, seen: c.seen}
+		if got, why := p.judgeOutputs(); got != c.want || !strings.Contains(why, c.says) {
 			t.Errorf("%v: %s: %s", c.seen, got, why)
 		}
 	}
@@ -50,15 +50,15 @@ func TestALossIsTold(t *testing.T) {
 		{lost, "level=ERROR", map[string]float64{metricLosses: 1}, false, "didn't count it"},
 		{lost, "level=ERROR", map[string]float64{metricAbortRate: 1}, false, "didn't count it"},
 	} {
-		r := &running{err: c.err, logs: &loud{}, metrics: c.metrics}
+		r := &pipelineRun{err: c.err, logs: &logBuffer{}, metrics: c.metrics}
 		r.logs.text.WriteString(c.log)
-		told, why, err := (&piped{}).judge(r)
+		told, why, err := (&pipelineBench{}).checkLossReport(r)
 		if err != nil || told != c.told || !strings.Contains(why, c.says) {
 			t.Errorf("%v, logged %q, %v: %v, %s, %v", c.err, c.log, c.metrics, told, why, err)
 		}
 	}
 	other := errors.New("the disk is full")
-	if _, _, err := (&piped{}).judge(&running{err: other, logs: &loud{}}); !errors.Is(err, other) {
+	if _, _, err := (&pipelineBench{}).checkLossReport(&pipelineRun{err: other, logs: &logBuffer{}}); !errors.Is(err, other) {
 		t.Errorf("ended by something else: %v", err)
 	}
 }

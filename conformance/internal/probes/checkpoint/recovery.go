@@ -35,27 +35,27 @@ var visibilityProbe = bench.Probe{
 // nothing. The output must arrive when the pipeline resumes. The probe then publishes another
 // message, whose output must not be visible before the next checkpoint is due.
 func probeVisibility(ctx context.Context, b *bench.Bench) (err error) {
-	p, err := pipe(ctx, b, false, boundary.CheckpointVisibility)
+	p, err := newPipelineBench(ctx, b, false, boundary.CheckpointVisibility)
 	if p == nil || err != nil {
 		return err
 	}
-	refused, err := p.trial(ctx)
+	refused, err := p.tryStart(ctx)
 	if err != nil {
 		return err
 	}
 	if refused != nil {
-		p.unsupported(refused, boundary.CheckpointVisibility)
+		p.answerUnsupported(refused, boundary.CheckpointVisibility)
 		return nil
 	}
-	if d, err := p.visible(ctx); err != nil || d == nil { // first show that the receiver works
+	if d, err := p.awaitOutput(ctx); err != nil || d == nil { // first show that the receiver works
 		return err
 	}
-	p.p.Interval = visibleInterval
-	h := &held{at: make(chan target.PipelineStep), goOn: make(chan struct{}), committed: make(chan time.Time, 1000)}
+	p.config.Interval = visibleInterval
+	h := &pauser{at: make(chan target.PipelineStep), resume: make(chan struct{}), committed: make(chan time.Time, 1000)}
 	r := p.start(ctx, h.step)
-	defer func() { err = errors.Join(err, p.ended(r)) }()
+	defer func() { err = errors.Join(err, p.stopAndCheck(r)) }()
 	defer h.release()
-	if _, err := p.feed(ctx, 1); err != nil {
+	if _, err := p.publishInput(ctx, 1); err != nil {
 		return err
 	}
 	for _, step := range []target.PipelineStep{target.Prepared, target.Recorded} {
@@ -75,7 +75,7 @@ func probeVisibility(ctx context.Context, b *bench.Bench) (err error) {
 		}
 	}
 	h.release()
-	first, err := p.visible(ctx)
+	first, err := p.awaitOutput(ctx)
 	if err != nil || first == nil {
 		return err
 	}
@@ -85,10 +85,10 @@ func probeVisibility(ctx context.Context, b *bench.Bench) (err error) {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	if _, err := p.feed(ctx, 1); err != nil {
+	if _, err := p.publishInput(ctx, 1); err != nil {
 		return err
 	}
-	second, err := p.visible(ctx)
+	second, err := p.awaitOutput(ctx)
 	if err != nil || second == nil {
 		return err
 	}
@@ -101,9 +101,9 @@ func probeVisibility(ctx context.Context, b *bench.Bench) (err error) {
 	return nil
 }
 
-// visible waits for the next output. If none arrives, it answers the claim with Never and
+// awaitOutput waits for the next output. If none arrives, it answers the claim with Never and
 // returns nil.
-func (p *piped) visible(ctx context.Context) (*broker.Delivery, error) {
+func (p *pipelineBench) awaitOutput(ctx context.Context) (*broker.Delivery, error) {
 	ds, err := p.Receive(ctx, p.out.Rcv, 1, 5*p.Patience()+p.Target.SlowStart)
 	if err != nil {
 		return nil, err
@@ -112,19 +112,19 @@ func (p *piped) visible(ctx context.Context) (*broker.Delivery, error) {
 		p.Answer(boundary.CheckpointVisibility, boundary.Never, "the checkpoint is complete, but no output arrived within %s", 5*p.Patience()+p.Target.SlowStart)
 		return nil, nil
 	}
-	p.note(&ds[0])
+	p.recordOutput(&ds[0])
 	return &ds[0], p.MustAck(ctx, p.out.Rcv, &ds[0])
 }
 
-// held pauses a pipeline at the steps Prepared and Recorded, until it is released.
-type held struct {
+// pauser pauses a pipeline at the steps Prepared and Recorded, until it is released.
+type pauser struct {
 	at        chan target.PipelineStep
-	goOn      chan struct{}
-	released  bool           // the probe has closed goOn
+	resume    chan struct{}
+	released  bool           // the probe has closed resume
 	committed chan time.Time // the time of each checkpoint's commit
 }
 
-func (h *held) step(ctx context.Context, at target.PipelineStep) error {
+func (h *pauser) step(ctx context.Context, at target.PipelineStep) error {
 	switch at {
 	case target.Committed:
 		select {
@@ -133,17 +133,17 @@ func (h *held) step(ctx context.Context, at target.PipelineStep) error {
 		}
 	case target.Prepared, target.Recorded:
 		select {
-		case <-h.goOn:
+		case <-h.resume:
 			return nil
 		default:
 		}
 		select {
 		case h.at <- at:
 			select {
-			case <-h.goOn:
+			case <-h.resume:
 			case <-ctx.Done():
 			}
-		case <-h.goOn:
+		case <-h.resume:
 		case <-ctx.Done():
 		}
 	}
@@ -151,7 +151,7 @@ func (h *held) step(ctx context.Context, at target.PipelineStep) error {
 }
 
 // wait blocks until the pipeline is paused at the step.
-func (h *held) wait(ctx context.Context, r *running, step target.PipelineStep) error {
+func (h *pauser) wait(ctx context.Context, r *pipelineRun, step target.PipelineStep) error {
 	select {
 	case at := <-h.at:
 		if at != step {
@@ -166,19 +166,19 @@ func (h *held) wait(ctx context.Context, r *running, step target.PipelineStep) e
 }
 
 // pass lets the pipeline run to its next pause.
-func (h *held) pass(ctx context.Context) error {
+func (h *pauser) pass(ctx context.Context) error {
 	select {
-	case h.goOn <- struct{}{}:
+	case h.resume <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-func (h *held) release() {
+func (h *pauser) release() {
 	if !h.released {
 		h.released = true
-		close(h.goOn)
+		close(h.resume)
 	}
 }
 
@@ -212,20 +212,20 @@ var recoveryProbe = bench.Probe{
 // checkpoint and of a recovery, and the last process survives. The copies of each output show
 // what was committed, and its number shows what the state counted.
 func probeRecovery(ctx context.Context, b *bench.Bench) (err error) {
-	p, err := pipe(ctx, b, false, boundary.CheckpointRecovery)
+	p, err := newPipelineBench(ctx, b, false, boundary.CheckpointRecovery)
 	if p == nil || err != nil {
 		return err
 	}
-	refused, err := p.trial(ctx)
+	refused, err := p.tryStart(ctx)
 	if err != nil {
 		return err
 	}
 	if refused != nil {
-		p.unsupported(refused, boundary.CheckpointRecovery)
+		p.answerUnsupported(refused, boundary.CheckpointRecovery)
 		return nil
 	}
-	p.p.Batch = recoveryBatch
-	if _, err := p.feed(ctx, 10*recoveryBatch); err != nil {
+	p.config.Batch = recoveryBatch
+	if _, err := p.publishInput(ctx, 10*recoveryBatch); err != nil {
 		return err
 	}
 	for _, kill := range recoverySteps {
@@ -234,11 +234,11 @@ func probeRecovery(ctx context.Context, b *bench.Bench) (err error) {
 		}
 	}
 	r := p.start(ctx, nil)
-	defer func() { err = errors.Join(err, p.ended(r)) }()
+	defer func() { err = errors.Join(err, p.stopAndCheck(r)) }()
 	if err := p.collect(ctx, r); err != nil {
 		return err
 	}
-	found, why := p.multiplicity()
+	found, why := p.judgeOutputs()
 	b.Answer(boundary.CheckpointRecovery, found, "%d processes were killed, at the steps %s: %s", len(recoverySteps), recoveryOrder(), why)
 	return nil
 }

@@ -106,27 +106,27 @@ func probeRedelivered(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	var f flags
+	var f attemptTally
 	d, err := b.PublishAndReceive(ctx, e)
 	if err != nil {
 		return err
 	}
-	f.first(&d)
+	f.addFirstDelivery(&d)
 	if err := b.MustNack(ctx, e.Rcv, &d); err != nil {
 		return err
 	}
 	if d, err = b.MustReceive(ctx, e.Rcv); err != nil {
 		return err
 	}
-	f.again("nacked", &d)
+	f.addRedelivery("nacked", &d)
 	if err := b.MustAck(ctx, e.Rcv, &d); err != nil {
 		return err
 	}
 	if d, err = b.PublishAndReceive(ctx, e); err != nil {
 		return err
 	}
-	f.first(&d)
-	if err := closeHolding(ctx, b, e.Rcv); err != nil {
+	f.addFirstDelivery(&d)
+	if err := closeWithUnsettled(ctx, b, e.Rcv); err != nil {
 		return err
 	}
 	if e.Rcv, err = b.Receiver(ctx, e.Conn); err != nil {
@@ -135,18 +135,18 @@ func probeRedelivered(ctx context.Context, b *bench.Bench) error {
 	if d, err = b.MustReceive(ctx, e.Rcv); err != nil {
 		return err
 	}
-	f.again("in flight when its receiver closed", &d)
+	f.addRedelivery("in flight when its receiver closed", &d)
 	if err := b.MustAck(ctx, e.Rcv, &d); err != nil {
 		return err
 	}
-	if err := abandoned(ctx, b, e, &f); err != nil {
+	if err := recordAbandonedAttempts(ctx, b, e, &f); err != nil {
 		return err
 	}
 	f.answer(b)
 	return nil
 }
 
-func closeHolding(ctx context.Context, b *bench.Bench, r broker.Receiver) error {
+func closeWithUnsettled(ctx context.Context, b *bench.Bench, r broker.Receiver) error {
 	end, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	if err := r.Close(end); err != nil {
@@ -156,23 +156,23 @@ func closeHolding(ctx context.Context, b *bench.Bench, r broker.Receiver) error 
 	return nil
 }
 
-// left describes the messages that consumers abandoned. how maps each ID to the way in
+// abandonedMessages describes the messages that consumers abandoned. how maps each ID to the way in
 // which it was abandoned. fresh is the ID of a message that was never delivered, if any.
-type left struct {
+type abandonedMessages struct {
 	how   map[string]string
 	fresh string
 }
 
-// leave abandons up to two messages without settling them. If deliveries have a lease, a
+// abandonMessages abandons up to two messages without settling them. If deliveries have a lease, a
 // receiver holds the first message and does nothing. If consumers can be killed, a process
 // receives the second message and is killed.
-func leave(ctx context.Context, b *bench.Bench, e bench.Endpoints, f *flags) (l left, err error) {
+func abandonMessages(ctx context.Context, b *bench.Bench, e bench.Endpoints, f *attemptTally) (l abandonedMessages, err error) {
 	// Use different keys, so that both can be in flight on a broker that orders by key.
 	held, crashed := b.Message(), b.Message()
 	held.Key, crashed.Key = "held", "crashed"
 	l.how = map[string]string{}
 	if b.Target.Lease == 0 { // without leases, this receiver would keep its assignment and starve the next one
-		if err := closeHolding(ctx, b, e.Rcv); err != nil {
+		if err := closeWithUnsettled(ctx, b, e.Rcv); err != nil {
 			return l, err
 		}
 	}
@@ -192,7 +192,7 @@ func leave(ctx context.Context, b *bench.Bench, e bench.Endpoints, f *flags) (l 
 		if err != nil {
 			return l, err
 		}
-		f.first(&d)
+		f.addFirstDelivery(&d)
 		l.how[d.ID] = "held past its lease"
 	}
 	if victim == nil {
@@ -213,20 +213,20 @@ func leave(ctx context.Context, b *bench.Bench, e bench.Endpoints, f *flags) (l 
 	return l, nil
 }
 
-// abandoned abandons messages through a lease expiry and a crash, and records the attempt
-// numbers of their redeliveries in f.
-func abandoned(ctx context.Context, b *bench.Bench, e bench.Endpoints, f *flags) error {
-	l, err := leave(ctx, b, e, f)
+// recordAbandonedAttempts abandons messages through a lease expiry and a crash, and records the
+// attempt numbers of their redeliveries in f.
+func recordAbandonedAttempts(ctx context.Context, b *bench.Bench, e bench.Endpoints, f *attemptTally) error {
+	l, err := abandonMessages(ctx, b, e, f)
 	if err != nil {
 		return err
 	}
 	take := func(r broker.Receiver, d broker.Delivery) error {
 		switch {
 		case l.how[d.ID] != "":
-			f.again(l.how[d.ID], &d)
+			f.addRedelivery(l.how[d.ID], &d)
 			delete(l.how, d.ID)
 		case d.ID == l.fresh:
-			f.first(&d)
+			f.addFirstDelivery(&d)
 			l.fresh = ""
 		default:
 			return fmt.Errorf("%q was redelivered after its ack", d.ID)
@@ -234,7 +234,7 @@ func abandoned(ctx context.Context, b *bench.Bench, e bench.Endpoints, f *flags)
 		return b.MustAck(ctx, r, &d)
 	}
 	if b.Instance.Advance != nil {
-		if err := freedAtOnce(ctx, b, take); err != nil {
+		if err := receiveAfterCrash(ctx, b, take); err != nil {
 			return err
 		}
 		if err := b.Wait(ctx, b.Target.Lease+bench.Slack(b.Target.Lease)); err != nil {
@@ -258,15 +258,15 @@ func abandoned(ctx context.Context, b *bench.Bench, e bench.Endpoints, f *flags)
 	if err != nil {
 		return err
 	}
-	f.first(&d)
+	f.addFirstDelivery(&d)
 	return b.MustAck(ctx, other, &d)
 }
 
-// freedAtOnce receives the killed consumer's message before the manual clock advances. It does
-// so only if the boundary declares that a crash releases messages at once. That tests the
+// receiveAfterCrash receives the killed consumer's message before the manual clock advances. It
+// does so only if the boundary declares that a crash releases messages at once. That tests the
 // attempt number after a crash, which can differ from the one after a lease expiry. It closes
 // its receiver, so that no ack is in flight when the clock advances.
-func freedAtOnce(ctx context.Context, b *bench.Bench, take func(broker.Receiver, broker.Delivery) error) error {
+func receiveAfterCrash(ctx context.Context, b *bench.Bench, take func(broker.Receiver, broker.Delivery) error) error {
 	if b.Target.Boundary.Entries[boundary.DeliverRedeliverCrash].Declared != boundary.AtOnce || !b.CanCrash() {
 		return nil
 	}
@@ -283,40 +283,40 @@ func freedAtOnce(ctx context.Context, b *bench.Bench, take func(broker.Receiver,
 			return err
 		}
 	}
-	return closeHolding(ctx, b, r)
+	return closeWithUnsettled(ctx, b, r)
 }
 
-// flags collects the attempt numbers of first deliveries and redeliveries, from which
+// attemptTally collects the attempt numbers of first deliveries and redeliveries, from which
 // probeRedelivered derives its answer.
-type flags struct {
-	firsts     []int
-	agains     []string
-	falseFirst []string
-	silent     int
-	trust      broker.Trust
+type attemptTally struct {
+	firsts       []int
+	redeliveries []string
+	falseFirst   []string
+	unnumbered   int
+	trust        broker.Trust
 }
 
-func (f *flags) first(d *broker.Delivery) {
+func (f *attemptTally) addFirstDelivery(d *broker.Delivery) {
 	f.firsts = append(f.firsts, d.Attempt.Number)
-	f.see(d)
+	f.recordTrust(d)
 }
 
-func (f *flags) again(how string, d *broker.Delivery) {
-	f.agains = append(f.agains, fmt.Sprintf("%s %d", how, d.Attempt.Number))
+func (f *attemptTally) addRedelivery(how string, d *broker.Delivery) {
+	f.redeliveries = append(f.redeliveries, fmt.Sprintf("%s %d", how, d.Attempt.Number))
 	if d.Attempt.Number == 1 {
 		f.falseFirst = append(f.falseFirst, how)
 	}
-	f.see(d)
+	f.recordTrust(d)
 }
 
-func (f *flags) see(d *broker.Delivery) {
+func (f *attemptTally) recordTrust(d *broker.Delivery) {
 	f.trust = d.Attempt.Trust
 	if d.Attempt.Number < 1 {
-		f.silent++
+		f.unnumbered++
 	}
 }
 
-func (f *flags) answer(b *bench.Bench) {
+func (f *attemptTally) answer(b *bench.Bench) {
 	const id = boundary.DeliverRedeliveredFlag
 	falseAgain := 0
 	for _, n := range f.firsts {
@@ -324,12 +324,12 @@ func (f *flags) answer(b *bench.Bench) {
 			falseAgain++
 		}
 	}
-	seen := fmt.Sprintf("attempt numbers, reported as %s: first deliveries %v; %s", f.trust, f.firsts, strings.Join(f.agains, ", "))
+	seen := fmt.Sprintf("attempt numbers, reported as %s: first deliveries %v; %s", f.trust, f.firsts, strings.Join(f.redeliveries, ", "))
 	switch {
 	case len(f.falseFirst) > 0:
 		b.Answer(id, boundary.FalseFirst, "a redelivery looks like a first delivery: %s (%s)", strings.Join(f.falseFirst, ", "), seen)
-	case f.silent > 0:
-		b.Answer(id, boundary.None, "%d of %d deliveries have no usable attempt number (%s)", f.silent, len(f.firsts)+len(f.agains), seen)
+	case f.unnumbered > 0:
+		b.Answer(id, boundary.None, "%d of %d deliveries have no usable attempt number (%s)", f.unnumbered, len(f.firsts)+len(f.redeliveries), seen)
 	case falseAgain > 0:
 		b.Answer(id, boundary.FalseAgain, "%d first deliveries are reported as redeliveries (%s)", falseAgain, seen)
 	default:

@@ -69,7 +69,7 @@ func probeBody(ctx context.Context, b *bench.Bench) error {
 			b.Answer(boundary.DeliverBody, boundary.Changed, "a message arrived with the ID %q, which was never published", d.ID)
 			return nil
 		}
-		if why := difference(m, &d.Message); why != "" {
+		if why := describeDifference(m, &d.Message); why != "" {
 			answer := boundary.Changed
 			if d.Key == "" && m.Key != "" || len(d.Body) == 0 && len(m.Body) > 0 || len(d.Headers) < len(m.Headers) {
 				answer = boundary.Lost
@@ -86,13 +86,13 @@ func probeBody(ctx context.Context, b *bench.Bench) error {
 		}
 		delete(sent, d.ID)
 	}
-	b.Answer(boundary.DeliverBody, boundary.Exact, "%s arrived with unchanged ID, copy, key, time, body and headers", bench.Amount(len(ms), "message", "messages"))
+	b.Answer(boundary.DeliverBody, boundary.Exact, "%s arrived with unchanged ID, copy, key, time, body and headers", bench.FormatCount(len(ms), "message", "messages"))
 	return nil
 }
 
-// difference describes how out differs from in, ignoring Time. It returns "" if they are
+// describeDifference describes how out differs from in, ignoring Time. It returns "" if they are
 // equal.
-func difference(in, out *broker.Message) string {
+func describeDifference(in, out *broker.Message) string {
 	switch {
 	case in.ID != out.ID:
 		return fmt.Sprintf("ID %q instead of %q", out.ID, in.ID)

@@ -23,12 +23,12 @@ func TestDifference(t *testing.T) {
 	} {
 		out := in
 		change(&out)
-		if why := difference(&in, &out); (why == "") != (name == "") {
+		if why := describeDifference(&in, &out); (why == "") != (name == "") {
 			t.Errorf("%q: %q", name, why)
 		}
 	}
 	// Whether an empty body is nil is not the message's.
-	if why := difference(&broker.Message{}, &broker.Message{Body: []byte{}, Headers: broker.Headers{}}); why != "" {
+	if why := describeDifference(&broker.Message{}, &broker.Message{Body: []byte{}, Headers: broker.Headers{}}); why != "" {
 		t.Error(why)
 	}
 }

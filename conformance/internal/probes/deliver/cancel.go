@@ -63,7 +63,7 @@ func probeCancel(ctx context.Context, b *bench.Bench) error {
 	caught, redelivered := 0, 0
 	for range rounds {
 		m := b.Message()
-		ds, err := cancelled(ctx, b, e, m)
+		ds, err := racePublishAndCancel(ctx, b, e, m)
 		if err != nil {
 			return err
 		}
@@ -98,9 +98,9 @@ func probeCancel(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// cancelled races a publish of m against the cancellation of a Receive, with small random
-// delays. It returns the deliveries of that Receive.
-func cancelled(ctx context.Context, b *bench.Bench, e bench.Endpoints, m broker.Message) ([]broker.Delivery, error) {
+// racePublishAndCancel races a publish of m against the cancellation of a Receive, with small
+// random delays. It returns the deliveries of that Receive.
+func racePublishAndCancel(ctx context.Context, b *bench.Bench, e bench.Endpoints, m broker.Message) ([]broker.Delivery, error) {
 	try, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type result struct {

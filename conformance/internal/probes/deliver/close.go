@@ -32,7 +32,7 @@ var closeProbe = bench.Probe{
 // other two with another receiver.
 func probeClose(ctx context.Context, b *bench.Bench) error {
 	var lease time.Duration
-	e, err := b.Setup(ctx, func(w *broker.Entity) { lease = wishPatience(b, w) })
+	e, err := b.Setup(ctx, func(w *broker.Entity) { lease = requestLongLease(b, w) })
 	if err != nil {
 		return err
 	}
@@ -42,7 +42,7 @@ func probeClose(ctx context.Context, b *bench.Bench) error {
 	case missing > 0:
 		b.Answer(boundary.DeliverClose, boundary.Never, "%d of 2 messages were not redelivered within %s", missing, after)
 	default:
-		b.Answer(boundary.DeliverClose, when(b, after, lease), "another receiver got both unsettled messages %s after the close; %s", after, bounds(b, lease))
+		b.Answer(boundary.DeliverClose, classifyDelay(b, after, lease), "another receiver got both unsettled messages %s after the close; %s", after, describeLease(b, lease))
 	}
 	return nil
 }
@@ -77,7 +77,7 @@ func closeAndWait(ctx context.Context, b *bench.Bench, e bench.Endpoints, lease 
 	if err := e.Rcv.Close(end); err != nil {
 		return 0, 0, fmt.Errorf("close the first receiver: %w", err)
 	}
-	b.History.Add(report.Consumer, "close", "", "the first receiver, with %s in flight", bench.Amount(len(held), "message", "messages"))
+	b.History.Add(report.Consumer, "close", "", "the first receiver, with %s in flight", bench.FormatCount(len(held), "message", "messages"))
 	if b.Target.Exclusive {
 		if other, err = b.Receiver(ctx, c); err != nil {
 			return 0, 0, err
@@ -88,7 +88,7 @@ func closeAndWait(ctx context.Context, b *bench.Bench, e bench.Endpoints, lease 
 		missing[held[i].ID] = true
 	}
 	bound := max(lease, b.Target.Session)
-	after, err = allComeAgain(ctx, b, other, missing, since, bound, 3*bound, boundary.DeliverClose)
+	after, err = awaitRedeliveries(ctx, b, other, missing, since, bound, 3*bound, boundary.DeliverClose)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -104,9 +104,9 @@ func closeAndWait(ctx context.Context, b *bench.Bench, e bench.Endpoints, lease 
 // expiry, even on a busy machine.
 const holdLease = 5 * time.Second
 
-// wishPatience raises w.Lease to at least holdLease, if the target runs in real time and its
+// requestLongLease raises w.Lease to at least holdLease, if the target runs in real time and its
 // lease can be set. It returns the lease that will apply.
-func wishPatience(b *bench.Bench, w *broker.Entity) time.Duration {
+func requestLongLease(b *bench.Bench, w *broker.Entity) time.Duration {
 	if b.Target.WishLease && b.Instance.Advance == nil {
 		w.Lease = max(w.Lease, holdLease)
 		return w.Lease
@@ -114,9 +114,9 @@ func wishPatience(b *bench.Bench, w *broker.Entity) time.Duration {
 	return b.Target.Lease
 }
 
-// when classifies a redelivery's delay as immediate, after the lease, after the session,
+// classifyDelay classifies a redelivery's delay as immediate, after the lease, after the session,
 // or late.
-func when(b *bench.Bench, after, lease time.Duration) boundary.Answer {
+func classifyDelay(b *bench.Bench, after, lease time.Duration) boundary.Answer {
 	switch session := b.Target.Session; {
 	case after < max(lease, session)*3/4:
 		return boundary.AtOnce
@@ -128,21 +128,21 @@ func when(b *bench.Bench, after, lease time.Duration) boundary.Answer {
 	return boundary.Late
 }
 
-func bounds(b *bench.Bench, lease time.Duration) string {
+func describeLease(b *bench.Bench, lease time.Duration) string {
 	if lease > 0 {
 		return fmt.Sprintf("the lease is %s", lease)
 	}
 	return fmt.Sprintf("there is no lease, and the session timeout is %s", b.Target.Session)
 }
 
-// allComeAgain receives and acks until r has got every ID in missing, and deletes each from the
-// map. It returns the time from since to the last arrival. It gives up after limit plus the
+// awaitRedeliveries receives and acks until r has got every ID in missing, and deletes each from
+// the map. It returns the time from since to the last arrival. It gives up after limit plus the
 // target's patience, in the broker's time. bound is the lease or session timeout.
 //
 // With a manual clock, it advances the clock in steps and polls briefly after each. At the step
 // at which the declared answer predicts the redelivery, it waits longer. The declaration affects
 // only that wait, not the answer.
-func allComeAgain(ctx context.Context, b *bench.Bench, r broker.Receiver, missing map[string]bool, since time.Time, bound, limit time.Duration, claim boundary.Claim) (after time.Duration, err error) {
+func awaitRedeliveries(ctx context.Context, b *bench.Bench, r broker.Receiver, missing map[string]bool, since time.Time, bound, limit time.Duration, claim boundary.Claim) (after time.Duration, err error) {
 	const steps = 8
 	atOnce := b.Target.Boundary.Entries[claim].Declared == boundary.AtOnce
 	for started, due := false, false; ; {
@@ -205,7 +205,7 @@ var reconnectProbe = bench.Probe{
 // message. On an exclusive subscription, the original receiver waits instead.
 func probeReconnect(ctx context.Context, b *bench.Bench) error {
 	var lease time.Duration
-	e, err := b.Setup(ctx, func(w *broker.Entity) { lease = wishPatience(b, w) })
+	e, err := b.Setup(ctx, func(w *broker.Entity) { lease = requestLongLease(b, w) })
 	if err != nil {
 		return err
 	}
@@ -239,7 +239,7 @@ func probeReconnect(ctx context.Context, b *bench.Bench) error {
 	}
 	defer i.Remove()
 	if i.Hits() == 0 {
-		if err := ackIntoCut(ctx, b, holder, &held[0], i); err != nil {
+		if err := ackToTriggerCut(ctx, b, holder, &held[0], i); err != nil {
 			return err
 		}
 	}
@@ -249,12 +249,12 @@ func probeReconnect(ctx context.Context, b *bench.Bench) error {
 	if lease == 0 {
 		limit = 2 * bound // give up sooner, because without a lease the first consumer may keep the message
 	}
-	after, err := allComeAgain(ctx, b, other, missing, since, bound, limit, boundary.DeliverRedeliverReconnect)
+	after, err := awaitRedeliveries(ctx, b, other, missing, since, bound, limit, boundary.DeliverRedeliverReconnect)
 	if err != nil {
 		return err
 	}
 	if len(missing) == 0 {
-		b.Answer(boundary.DeliverRedeliverReconnect, when(b, after, lease), "redelivered %s after the cut; %s", after, bounds(b, lease))
+		b.Answer(boundary.DeliverRedeliverReconnect, classifyDelay(b, after, lease), "redelivered %s after the cut; %s", after, describeLease(b, lease))
 		return nil
 	}
 	late := b.Settle(ctx, holder, &held[1], broker.Ack, 0)
@@ -269,13 +269,13 @@ func probeReconnect(ctx context.Context, b *bench.Bench) error {
 		b.Answer(boundary.DeliverRedeliverReconnect, boundary.NoLease, "the message was not redelivered within %s: its consumer reconnected and kept it, and the ack is %s", after, late.State)
 		return nil
 	}
-	b.Answer(boundary.DeliverRedeliverReconnect, boundary.Never, "the message was not redelivered within %s, and its consumer's ack is %s; %s", after, late.State, bounds(b, lease))
+	b.Answer(boundary.DeliverRedeliverReconnect, boundary.Never, "the message was not redelivered within %s, and its consumer's ack is %s; %s", after, late.State, describeLease(b, lease))
 	return nil
 }
 
-// ackIntoCut acks d, and waits until the fault i has cut the connection instead of
+// ackToTriggerCut acks d, and waits until the fault i has cut the connection instead of
 // forwarding the ack.
-func ackIntoCut(ctx context.Context, b *bench.Bench, holder broker.Receiver, d *broker.Delivery, i target.Injection) error {
+func ackToTriggerCut(ctx context.Context, b *bench.Bench, holder broker.Receiver, d *broker.Delivery, i target.Injection) error {
 	try, cancel := context.WithTimeout(ctx, time.Second)
 	o := b.Settle(try, holder, d, broker.Ack, 0)
 	cancel()
@@ -309,7 +309,7 @@ func probePrefetch(ctx context.Context, b *bench.Bench) error {
 		return nil
 	}
 	var lease time.Duration
-	e, err := b.Setup(ctx, func(w *broker.Entity) { lease = wishPatience(b, w) })
+	e, err := b.Setup(ctx, func(w *broker.Entity) { lease = requestLongLease(b, w) })
 	if err != nil {
 		return err
 	}

@@ -26,8 +26,8 @@ func TestWhen(t *testing.T) {
 		{session, 10 * time.Second, boundary.AfterSession},
 		{session, 15 * time.Second, boundary.Late},
 	} {
-		if got := when(c.b, c.after, c.b.Target.Lease); got != c.want {
-			t.Errorf("%s with %s: %s, want %s", c.after, bounds(c.b, c.b.Target.Lease), got, c.want)
+		if got := classifyDelay(c.b, c.after, c.b.Target.Lease); got != c.want {
+			t.Errorf("%s with %s: %s, want %s", c.after, describeLease(c.b, c.b.Target.Lease), got, c.want)
 		}
 	}
 }

@@ -56,7 +56,7 @@ const (
 func probeRenewal(ctx context.Context, b *bench.Bench) error {
 	const claim = boundary.DeliverCredentialRenewal
 	if b.Instance.Expiring == nil {
-		answerWithoutHook(b, claim, "the target has no temporary credentials that it can expire")
+		skipForMissingHook(b, claim, "the target has no temporary credentials that it can expire")
 		return nil
 	}
 	other, expire, err := b.Instance.Expiring(ctx)
@@ -78,7 +78,7 @@ func probeRenewal(ctx context.Context, b *bench.Bench) error {
 	if e.Rcv, err = b.Receiver(ctx, c); err != nil {
 		return err
 	}
-	switch _, err := keepTraffic(ctx, b, e, expire); {
+	switch _, err := consumeThroughDisturbance(ctx, b, e, expire); {
 	case errors.Is(err, errStopped):
 		b.Answer(claim, boundary.Stops, "%v", err)
 	case err != nil:
@@ -97,7 +97,7 @@ func probeRenewal(ctx context.Context, b *bench.Bench) error {
 func probeQuota(ctx context.Context, b *bench.Bench) error {
 	const claim = boundary.DeliverQuota
 	if b.Instance.Throttle == nil {
-		answerWithoutHook(b, claim, "the target can't throttle requests as a cloud service does")
+		skipForMissingHook(b, claim, "the target can't throttle requests as a cloud service does")
 		return nil
 	}
 	e, err := b.Setup(ctx, b.RelaxLease)
@@ -106,7 +106,7 @@ func probeQuota(ctx context.Context, b *bench.Bench) error {
 	}
 	var refused func() int
 	begun := time.Now()
-	reports, err := keepTraffic(ctx, b, e, func() (err error) {
+	reports, err := consumeThroughDisturbance(ctx, b, e, func() (err error) {
 		refused, err = b.Instance.Throttle(throttledRequests)
 		return err
 	})
@@ -121,15 +121,15 @@ func probeQuota(ctx context.Context, b *bench.Bench) error {
 	case reports > allowed:
 		b.Answer(claim, boundary.Floods, "the consumer reported throttling %d times in %s", reports, time.Since(begun).Round(time.Second))
 	default:
-		b.Answer(claim, boundary.SlowsDown, "every message was handled; %d requests were throttled, and the consumer reported that %s", refused(), bench.Often(reports))
+		b.Answer(claim, boundary.SlowsDown, "every message was handled; %d requests were throttled, and the consumer reported that %s", refused(), bench.FormatTimes(reports))
 	}
 	return nil
 }
 
-// answerWithoutHook records the finding for a target whose Instance lacks the function that the
+// skipForMissingHook records the finding for a target whose Instance lacks the function that the
 // probe needs. The claim is not applicable if the adapter declares so, and otherwise not
 // verifiable.
-func answerWithoutHook(b *bench.Bench, claim boundary.Claim, why string) {
+func skipForMissingHook(b *bench.Bench, claim boundary.Claim, why string) {
 	if b.Target.Boundary.Entries[claim].Declared == boundary.NotApplicable {
 		b.NotApplicable(claim, "%s", why)
 	} else {
@@ -139,10 +139,10 @@ func answerWithoutHook(b *bench.Bench, claim boundary.Claim, why string) {
 
 var errStopped = errors.New("the publisher or consumer stopped with a permanent error")
 
-// keepTraffic runs Consume, passes one message through it, calls disturb, and passes roundsAfter
-// more messages. It returns how often Consume reported broker.ErrBusy. The error wraps
-// errStopped if Consume returned or a publish failed permanently.
-func keepTraffic(ctx context.Context, b *bench.Bench, e bench.Endpoints, disturb func() error) (reports int, err error) {
+// consumeThroughDisturbance runs Consume, passes one message through it, calls disturb, and
+// passes roundsAfter more messages. It returns how often Consume reported broker.ErrBusy. The
+// error wraps errStopped if Consume returned or a publish failed permanently.
+func consumeThroughDisturbance(ctx context.Context, b *bench.Bench, e bench.Endpoints, disturb func() error) (reports int, err error) {
 	var consumer sync.WaitGroup
 	defer consumer.Wait()
 	ctx, stop := context.WithCancelCause(ctx)
@@ -170,7 +170,7 @@ func keepTraffic(ctx context.Context, b *bench.Bench, e bench.Endpoints, disturb
 			}
 		}
 		m := b.Message()
-		if err := publishPatiently(ctx, b, e.Pub, m); err != nil {
+		if err := publishWithRetries(ctx, b, e.Pub, m); err != nil {
 			return 0, err
 		}
 		for id := ""; id != m.ID; {
@@ -184,8 +184,8 @@ func keepTraffic(ctx context.Context, b *bench.Bench, e bench.Endpoints, disturb
 	return int(busy.Load()), nil
 }
 
-// publishPatiently repeats a publish while its error is temporary.
-func publishPatiently(ctx context.Context, b *bench.Bench, p broker.Publisher, m broker.Message) error {
+// publishWithRetries repeats a publish while its error is temporary.
+func publishWithRetries(ctx context.Context, b *bench.Bench, p broker.Publisher, m broker.Message) error {
 	for {
 		r := b.Publish(ctx, p, m)[0]
 		switch {

@@ -37,8 +37,8 @@ var deadLetterProbe = bench.Probe{
 // a message twice, and reads that topic.
 func probeDeadLetter(ctx context.Context, b *bench.Bench) error {
 	dead := bench.EntityOf(b.Instance, b.Name+"dlq")
-	wish := func(w *broker.Entity) { w.MaxDeliveries, w.DeadLetter = 2, dead.Topic }
-	e, err := b.Setup(ctx, wish)
+	configure := func(w *broker.Entity) { w.MaxDeliveries, w.DeadLetter = 2, dead.Topic }
+	e, err := b.Setup(ctx, configure)
 	if errors.Is(err, broker.ErrUnsupported) {
 		b.NotApplicable(boundary.DeliverDeadLetter, "a dead-letter topic is not supported: %v", err)
 		return nil
@@ -50,7 +50,7 @@ func probeDeadLetter(ctx context.Context, b *bench.Bench) error {
 		return fmt.Errorf("ensure %s: %w", dead.Topic, err)
 	}
 	b.DeleteLater(dead)
-	letters, err := e.Conn.OpenReceiver(ctx, dead.Subscription)
+	deadLetters, err := e.Conn.OpenReceiver(ctx, dead.Subscription)
 	if err != nil {
 		return err
 	}
@@ -71,11 +71,11 @@ func probeDeadLetter(ctx context.Context, b *bench.Bench) error {
 			return err
 		}
 	}
-	moved, err := b.Receive(ctx, letters, 1, b.LongWait())
+	moved, err := b.Receive(ctx, deadLetters, 1, b.LongWait())
 	if err != nil {
 		return err
 	}
-	if err := b.MustAckAll(ctx, letters, moved); err != nil {
+	if err := b.MustAckAll(ctx, deadLetters, moved); err != nil {
 		return err
 	}
 	// The poison message must neither block the next message nor be delivered a third time. The
@@ -90,7 +90,7 @@ func probeDeadLetter(ctx context.Context, b *bench.Bench) error {
 	if o := b.Settle(ctx, e.Rcv, &second, broker.DeadLetter, 0); !o.State.OK() {
 		return fmt.Errorf("dead-letter %q: %s: %w", second.ID, o.State, o.Err)
 	}
-	byAction, err := b.Receive(ctx, letters, 1, b.LongWait())
+	byAction, err := b.Receive(ctx, deadLetters, 1, b.LongWait())
 	if err != nil {
 		return err
 	}
@@ -108,14 +108,16 @@ func probeDeadLetter(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// withLetters is like Bench.Setup, but also creates a dead-letter topic and opens a receiver for
-// it. It tries each of limits as Entity.MaxDeliveries, until the broker supports one.
-func withLetters(ctx context.Context, b *bench.Bench, limits ...int) (e bench.Endpoints, letters broker.Receiver, err error) {
-	return withLettersOf(ctx, b, 0, limits...)
+// setupWithDeadLetters is like Bench.Setup, but also creates a dead-letter topic and opens a
+// receiver for it. It tries each of limits as Entity.MaxDeliveries, until the broker supports
+// one.
+func setupWithDeadLetters(ctx context.Context, b *bench.Bench, limits ...int) (e bench.Endpoints, deadLetters broker.Receiver, err error) {
+	return setupWithDeadLettersAndMaxBody(ctx, b, 0, limits...)
 }
 
-// withLettersOf is like setupWithDeadLetters, but also sets Entity.MaxBody, unless maxBody is 0.
-func withLettersOf(ctx context.Context, b *bench.Bench, maxBody int, limits ...int) (e bench.Endpoints, letters broker.Receiver, err error) {
+// setupWithDeadLettersAndMaxBody is like setupWithDeadLetters, but also sets Entity.MaxBody,
+// unless maxBody is 0.
+func setupWithDeadLettersAndMaxBody(ctx context.Context, b *bench.Bench, maxBody int, limits ...int) (e bench.Endpoints, deadLetters broker.Receiver, err error) {
 	dead := bench.EntityOf(b.Instance, b.Name+"dlq")
 	for _, limit := range limits {
 		e, err = b.Setup(ctx, func(w *broker.Entity) {
@@ -133,8 +135,8 @@ func withLettersOf(ctx context.Context, b *bench.Bench, maxBody int, limits ...i
 		return e, nil, fmt.Errorf("ensure %s: %w", dead.Topic, err)
 	}
 	b.DeleteLater(dead)
-	letters, err = e.Conn.OpenReceiver(ctx, dead.Subscription)
-	return e, letters, err
+	deadLetters, err = e.Conn.OpenReceiver(ctx, dead.Subscription)
+	return e, deadLetters, err
 }
 
 var afterMaxProbe = bench.Probe{
@@ -160,7 +162,7 @@ func probeAfterMax(ctx context.Context, b *bench.Bench) error {
 		b.NotVerifiable(boundary.DeliverDeadLetterAfterMax, "consumers can't be killed here: the instance has no URL, or the program doesn't call RunIfWorker")
 		return nil
 	}
-	e, letters, err := withLetters(ctx, b, limit)
+	e, deadLetters, err := setupWithDeadLetters(ctx, b, limit)
 	if errors.Is(err, broker.ErrUnsupported) {
 		b.NotApplicable(boundary.DeliverDeadLetterAfterMax, "a delivery limit with a dead-letter topic is not supported: %v", err)
 		return nil
@@ -181,7 +183,7 @@ func probeAfterMax(ctx context.Context, b *bench.Bench) error {
 		if err != nil {
 			return err
 		}
-		id, err := due(ctx, b, held, func(ctx context.Context) (string, error) { return victim.Receive(ctx) })
+		id, err := awaitAdvancingClock(ctx, b, held, func(ctx context.Context) (string, error) { return victim.Receive(ctx) })
 		if err != nil {
 			return err
 		}
@@ -209,7 +211,7 @@ func probeAfterMax(ctx context.Context, b *bench.Bench) error {
 	if b.Instance.Advance == nil {
 		within = 3*held + 3*b.Patience()
 	}
-	again, moved, err := either(ctx, b, next, letters, within)
+	again, moved, err := receiveFromEither(ctx, b, next, deadLetters, within)
 	switch {
 	case err != nil:
 		return err
@@ -218,7 +220,7 @@ func probeAfterMax(ctx context.Context, b *bench.Bench) error {
 	case moved != nil:
 		b.Answer(boundary.DeliverDeadLetterAfterMax, boundary.Moved, "the message was dead-lettered after %d consumers were killed while holding it; reason: %q, deliveries: %q",
 			limit, moved.Headers.Get(driver.HeaderReason), moved.Headers.Get(driver.HeaderAttempts))
-		return b.MustAck(ctx, letters, moved)
+		return b.MustAck(ctx, deadLetters, moved)
 	case again != nil:
 		b.Answer(boundary.DeliverDeadLetterAfterMax, boundary.KeepsComing, "%d consumers were killed while holding the message, and the delivery limit is %d, but it was redelivered as attempt %d (%s)",
 			limit, limit, again.Attempt.Number, again.Attempt.Trust)
@@ -231,12 +233,12 @@ func probeAfterMax(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// due calls wait, which blocks until a message is redelivered, and returns its result. The
-// redelivery may happen at once, or only when the duration after has passed.
+// awaitAdvancingClock calls wait, which blocks until a message is redelivered, and returns its
+// result. The redelivery may happen at once, or only when the duration after has passed.
 //
 // If the broker has a manual clock, it first gets the target's patience, in real time, to notice
 // a dead consumer. If wait is still blocked then, the clock is advanced past after.
-func due[T any](ctx context.Context, b *bench.Bench, after time.Duration, wait func(context.Context) (T, error)) (T, error) {
+func awaitAdvancingClock[T any](ctx context.Context, b *bench.Bench, after time.Duration, wait func(context.Context) (T, error)) (T, error) {
 	type result struct {
 		v   T
 		err error
@@ -262,9 +264,9 @@ func due[T any](ctx context.Context, b *bench.Bench, after time.Duration, wait f
 	return r.v, r.err
 }
 
-// either waits for a delivery from one of two receivers. Both receive concurrently,
+// receiveFromEither waits for a delivery from one of two receivers. Both receive concurrently,
 // because some brokers dead-letter a message only during a receive.
-func either(ctx context.Context, b *bench.Bench, one, other broker.Receiver, within time.Duration) (by1, by2 *broker.Delivery, err error) {
+func receiveFromEither(ctx context.Context, b *bench.Bench, one, other broker.Receiver, within time.Duration) (by1, by2 *broker.Delivery, err error) {
 	type result struct {
 		first bool
 		ds    []broker.Delivery
@@ -301,14 +303,14 @@ func either(ctx context.Context, b *bench.Bench, one, other broker.Receiver, wit
 	return nil, &got.ds[0], nil
 }
 
-// letterReason is a dead-letter reason with punctuation and non-ASCII letters.
-const letterReason = `can't be parsed: "naïve" is 100 % wrong`
+// deadLetterReason is a dead-letter reason with punctuation and non-ASCII letters.
+const deadLetterReason = `can't be parsed: "naïve" is 100 % wrong`
 
-// letterPrefix is the prefix of the headers that dead-lettering adds.
-const letterPrefix = "onceline-dead-letter-"
+// deadLetterHeaderPrefix is the prefix of the headers that dead-lettering adds.
+const deadLetterHeaderPrefix = "onceline-dead-letter-"
 
-var letterProbe = bench.Probe{
-	Name: "dead-letter-content", Run: probeLetter,
+var deadLetterContentProbe = bench.Probe{
+	Name: "dead-letter-content", Run: probeDeadLetterContent,
 	Claims: []bench.Claim{{
 		ID: boundary.DeliverDeadLetterReason, Hop: 2,
 		Question: "Does a dead-lettered message keep the reason that the consumer gave?",
@@ -322,13 +324,13 @@ var letterProbe = bench.Probe{
 	}},
 }
 
-// probeLetter looks for a dead-lettered message that lacks its reason or its delivery
+// probeDeadLetterContent looks for a dead-lettered message that lacks its reason or its delivery
 // count. It also detects a lost ID, key or header, which would prevent resubmitting it.
 //
 // It nacks a message once, dead-letters it with a reason at its second delivery, and
 // compares the result with the original.
-func probeLetter(ctx context.Context, b *bench.Bench) error {
-	e, letters, err := withLetters(ctx, b, 5, 0)
+func probeDeadLetterContent(ctx context.Context, b *bench.Bench) error {
+	e, deadLetters, err := setupWithDeadLetters(ctx, b, 5, 0)
 	if errors.Is(err, broker.ErrUnsupported) {
 		for _, id := range []boundary.Claim{boundary.DeliverDeadLetterReason, boundary.DeliverDeadLetterAttempts} {
 			b.NotApplicable(id, "a dead-letter topic is not supported: %v", err)
@@ -355,13 +357,13 @@ func probeLetter(ctx context.Context, b *bench.Bench) error {
 	if d, err = b.MustReceive(ctx, e.Rcv); err != nil {
 		return err
 	}
-	b.History.Record(b.DeliveryEvent(e.Rcv, &d, report.Event{Actor: report.Consumer, Kind: history.Settle, Action: broker.DeadLetter.String(), Note: fmt.Sprintf("%s, reason %q", broker.DeadLetter, letterReason)}))
-	o, err := d.DeadLetter(ctx, letterReason)
+	b.History.Record(b.DeliveryEvent(e.Rcv, &d, report.Event{Actor: report.Consumer, Kind: history.Settle, Action: broker.DeadLetter.String(), Note: fmt.Sprintf("%s, reason %q", broker.DeadLetter, deadLetterReason)}))
+	o, err := d.DeadLetter(ctx, deadLetterReason)
 	b.RecordOutcome(d.ID, broker.DeadLetter, o)
 	if !o.State.OK() {
 		return fmt.Errorf("dead-letter %q: %s: %w", d.ID, o.State, err)
 	}
-	found, err := b.Receive(ctx, letters, 1, b.LongWait())
+	found, err := b.Receive(ctx, deadLetters, 1, b.LongWait())
 	if err != nil {
 		return err
 	}
@@ -374,32 +376,32 @@ func probeLetter(ctx context.Context, b *bench.Bench) error {
 		}
 		return nil
 	}
-	if err := b.MustAck(ctx, letters, &found[0]); err != nil {
+	if err := b.MustAck(ctx, deadLetters, &found[0]); err != nil {
 		return err
 	}
-	judgeLetter(b, m, &found[0])
+	judgeDeadLetter(b, m, &found[0])
 	return nil
 }
 
-// judgeLetter answers both claims by comparing a message with its dead-lettered copy.
-func judgeLetter(b *bench.Bench, m broker.Message, letter *broker.Delivery) {
-	switch got := letter.Headers.Get(driver.HeaderReason); got {
-	case letterReason:
+// judgeDeadLetter answers both claims by comparing a message with its dead-lettered copy.
+func judgeDeadLetter(b *bench.Bench, m broker.Message, deadLettered *broker.Delivery) {
+	switch got := deadLettered.Headers.Get(driver.HeaderReason); got {
+	case deadLetterReason:
 		b.Answer(boundary.DeliverDeadLetterReason, boundary.Kept, "the dead-lettered message has the reason %q", got)
 	case "":
-		b.Answer(boundary.DeliverDeadLetterReason, boundary.Lost, "the dead-lettered message has no reason; the consumer gave %q", letterReason)
+		b.Answer(boundary.DeliverDeadLetterReason, boundary.Lost, "the dead-lettered message has no reason; the consumer gave %q", deadLetterReason)
 	default:
-		b.Answer(boundary.DeliverDeadLetterReason, boundary.Changed, "the dead-lettered message has the reason %q; the consumer gave %q", got, letterReason)
+		b.Answer(boundary.DeliverDeadLetterReason, boundary.Changed, "the dead-lettered message has the reason %q; the consumer gave %q", got, deadLetterReason)
 	}
-	attempts := letter.Headers.Values(driver.HeaderAttempts)
-	own := *letter
+	attempts := deadLettered.Headers.Values(driver.HeaderAttempts)
+	own := *deadLettered
 	own.Headers = nil
-	for _, h := range letter.Headers {
-		if !strings.HasPrefix(h.Key, letterPrefix) {
+	for _, h := range deadLettered.Headers {
+		if !strings.HasPrefix(h.Key, deadLetterHeaderPrefix) {
 			own.Headers = append(own.Headers, h)
 		}
 	}
-	differs := difference(&m, &own.Message)
+	differs := describeDifference(&m, &own.Message)
 	switch {
 	case differs != "":
 		b.Answer(boundary.DeliverDeadLetterAttempts, boundary.Lost, "the dead-lettered message differs from the original: %s", differs)
@@ -433,9 +435,9 @@ var deadLetterLargestProbe = bench.Probe{
 // It dead-letters a random body of Limits.Body bytes.
 func probeDeadLetterLargest(ctx context.Context, b *bench.Bench) error {
 	const claim = boundary.DeliverDeadLetterLargest
-	e, letters, err := withLettersOf(ctx, b, largeLimit, 5, 0)
+	e, deadLetters, err := setupWithDeadLettersAndMaxBody(ctx, b, largeLimit, 5, 0)
 	if errors.Is(err, broker.ErrUnsupported) {
-		e, letters, err = withLetters(ctx, b, 5, 0)
+		e, deadLetters, err = setupWithDeadLetters(ctx, b, 5, 0)
 	}
 	if errors.Is(err, broker.ErrUnsupported) {
 		b.NotApplicable(claim, "a dead-letter topic is not supported: %v", err)
@@ -472,7 +474,7 @@ func probeDeadLetterLargest(ctx context.Context, b *bench.Bench) error {
 		b.Answer(claim, boundary.Refused, "dead-lettering %d bytes is %s: %v", size, o.State, o.Err)
 		return nil
 	}
-	found, err := b.Receive(ctx, letters, 1, 3*b.LongWait()+b.Target.SlowStart)
+	found, err := b.Receive(ctx, deadLetters, 1, 3*b.LongWait()+b.Target.SlowStart)
 	switch {
 	case err != nil:
 		return err

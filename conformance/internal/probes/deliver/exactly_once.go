@@ -25,13 +25,14 @@ const (
 	onceLease    = 60 * time.Second
 )
 
-// once is the state of probeExactlyOnce. Its messages are recorded in a separate history, which
-// is too long for a report. The report gets only the events of one lost or duplicated message.
-type once struct {
-	*bench.Bench              // has the long history
-	n            int          // number of messages
-	probe        *bench.Bench // has the history for the report
-	answers      bool         // false if the protocol has no response to an ack
+// exactlyOnceRun is the state of probeExactlyOnce. Its messages are recorded in a separate
+// history, which is too long for a report. The report gets only the events of one lost or
+// duplicated message.
+type exactlyOnceRun struct {
+	*bench.Bench                   // has the long history
+	n                 int          // number of messages
+	probe             *bench.Bench // has the history for the report
+	acksHaveResponses bool         // false if the protocol has no response to an ack
 	// lose has, for each hop, the sorted message counts at which to drop a response. losses
 	// counts the responses that were dropped.
 	lose   [2][]int
@@ -72,7 +73,7 @@ func probeExactlyOnce(ctx context.Context, b *bench.Bench) error {
 	}
 	n := cmp.Or(b.Target.Soak, onceMessages)
 	batch := max(1, n/onceBatches)
-	s := &once{Bench: b.WithLongHistory(20 * n), probe: b, n: n, answers: true}
+	s := &exactlyOnceRun{Bench: b.WithLongHistory(20 * n), probe: b, n: n, acksHaveResponses: true}
 	for hop := range s.lose {
 		for range onceFaults {
 			s.lose[hop] = append(s.lose[hop], b.Rand.IntN(n*3/4))
@@ -82,7 +83,7 @@ func probeExactlyOnce(ctx context.Context, b *bench.Bench) error {
 	b.History.Add(report.Producer, "soak", "", "%d messages in batches of %d; %d responses will be dropped on each hop, at %v and %v", n, batch, onceFaults, s.lose[onPublish], s.lose[onSettle])
 	ms := s.Messages(n)
 	for from := 0; from < len(ms); from += batch {
-		if err := s.publishSurely(ctx, e.Pub, ms[from:min(from+batch, len(ms))], s.due(onPublish, from)); err != nil {
+		if err := s.publishUntilConfirmed(ctx, e.Pub, ms[from:min(from+batch, len(ms))], s.takeScheduledDrop(onPublish, from)); err != nil {
 			return err
 		}
 	}
@@ -92,9 +93,10 @@ func probeExactlyOnce(ctx context.Context, b *bench.Bench) error {
 	return s.judge()
 }
 
-// due reports whether the next response on a hop should be dropped, and if so removes that drop
-// from the schedule. at is the number of messages that have passed the hop so far.
-func (s *once) due(hop, at int) bool {
+// takeScheduledDrop reports whether the next response on a hop should be dropped, and if so
+// removes that drop from the schedule. at is the number of messages that have passed the hop so
+// far.
+func (s *exactlyOnceRun) takeScheduledDrop(hop, at int) bool {
 	if len(s.lose[hop]) == 0 || s.lose[hop][0] > at {
 		return false
 	}
@@ -102,9 +104,9 @@ func (s *once) due(hop, at int) bool {
 	return true
 }
 
-// losing calls do while a fault drops the response to its request. It cancels do's context once
-// the broker has applied the request.
-func (s *once) losing(ctx context.Context, hop int, op target.FaultOp, cut bool, do func(context.Context)) error {
+// dropResponseOf calls do while a fault drops the response to its request. It cancels do's
+// context once the broker has applied the request.
+func (s *exactlyOnceRun) dropResponseOf(ctx context.Context, hop int, op target.FaultOp, cut bool, do func(context.Context)) error {
 	i, err := s.probe.Inject(target.Fault{Op: op, Kind: target.LoseResponse, Times: 1, Cut: cut})
 	if err != nil {
 		return err
@@ -124,12 +126,12 @@ func (s *once) losing(ctx context.Context, hop int, op target.FaultOp, cut bool,
 	return err
 }
 
-// publishSurely publishes ms, and retries until each has a successful receipt.
-func (s *once) publishSurely(ctx context.Context, p broker.Publisher, ms []broker.Message, lose bool) error {
+// publishUntilConfirmed publishes ms, and retries until each has a successful receipt.
+func (s *exactlyOnceRun) publishUntilConfirmed(ctx context.Context, p broker.Publisher, ms []broker.Message, lose bool) error {
 	var rs []broker.Receipt
 	for try := range onceTries {
 		if lose && try == 0 {
-			err := s.losing(ctx, onPublish, target.OnPublish, s.Target.CutLost, func(ctx context.Context) { rs = s.Publish(ctx, p, ms...) })
+			err := s.dropResponseOf(ctx, onPublish, target.OnPublish, s.Target.CutLost, func(ctx context.Context) { rs = s.Publish(ctx, p, ms...) })
 			if err != nil {
 				return err
 			}
@@ -149,18 +151,18 @@ func (s *once) publishSurely(ctx context.Context, p broker.Publisher, ms []broke
 			return context.Cause(ctx)
 		}
 	}
-	return fmt.Errorf("publish: %s of a batch got no successful receipt in %d attempts", bench.Amount(len(ms), "message", "messages"), onceTries)
+	return fmt.Errorf("publish: %s of a batch got no successful receipt in %d attempts", bench.FormatCount(len(ms), "message", "messages"), onceTries)
 }
 
 // consume receives and acks until every message has arrived and no more follow. With a manual
 // clock, it then lets the leases expire and receives once more.
-func (s *once) consume(ctx context.Context, r broker.Receiver, batch int) error {
+func (s *exactlyOnceRun) consume(ctx context.Context, r broker.Receiver, batch int) error {
 	n := s.n
-	came := make(map[string]bool, n)
+	arrived := make(map[string]bool, n)
 	total, last := 0, false
 	for {
 		within := s.LongWait()
-		if len(came) == n {
+		if len(arrived) == n {
 			if within = s.Patience() / 2; s.Instance.Advance != nil {
 				within = min(within, 200*time.Millisecond)
 			}
@@ -184,19 +186,19 @@ func (s *once) consume(ctx context.Context, r broker.Receiver, batch int) error 
 		if total += len(ds); total > 3*n { // stop even if the broker redelivers forever
 			return nil
 		}
-		if err := s.settleSurely(ctx, r, ds, s.answers && total > len(ds) && s.due(onSettle, total)); err != nil {
+		if err := s.ackWithRetries(ctx, r, ds, s.acksHaveResponses && total > len(ds) && s.takeScheduledDrop(onSettle, total)); err != nil {
 			return err
 		}
 		for i := range ds {
-			came[ds[i].ID] = true
+			arrived[ds[i].ID] = true
 		}
 	}
 }
 
-// settleSurely acks ds, and retries the acks that are Unknown or Pending up to three times. If
+// ackWithRetries acks ds, and retries the acks that are Unknown or Pending up to three times. If
 // lose is true, the first response is dropped. If an ack stays Unknown and the broker didn't
 // apply it, the message is redelivered.
-func (s *once) settleSurely(ctx context.Context, r broker.Receiver, ds []broker.Delivery, lose bool) error {
+func (s *exactlyOnceRun) ackWithRetries(ctx context.Context, r broker.Receiver, ds []broker.Delivery, lose bool) error {
 	settle := func(ctx context.Context, ss []broker.Settlement) {
 		_ = r.Settle(ctx, ss) // the outcomes include the errors
 		for i := range ss {
@@ -208,7 +210,7 @@ func (s *once) settleSurely(ctx context.Context, r broker.Receiver, ds []broker.
 		ss[i].Delivery = &ds[i]
 	}
 	if lose {
-		if err := s.losing(ctx, onSettle, target.OnSettle, s.Target.CutLostSettle, func(ctx context.Context) { settle(ctx, ss) }); err != nil {
+		if err := s.dropResponseOf(ctx, onSettle, target.OnSettle, s.Target.CutLostSettle, func(ctx context.Context) { settle(ctx, ss) }); err != nil {
 			return err
 		}
 	} else {
@@ -219,7 +221,7 @@ func (s *once) settleSurely(ctx context.Context, r broker.Receiver, ds []broker.
 		for i := range ss {
 			switch ss[i].Outcome.State {
 			case broker.Sent:
-				s.answers = false
+				s.acksHaveResponses = false
 			case broker.Unknown, broker.Pending:
 				left = append(left, broker.Settlement{Delivery: ss[i].Delivery})
 			}
@@ -235,7 +237,7 @@ func (s *once) settleSurely(ctx context.Context, r broker.Receiver, ds []broker.
 }
 
 // judge answers the claim from the long history.
-func (s *once) judge() error {
+func (s *exactlyOnceRun) judge() error {
 	events := s.History.Events()
 	q := bench.CheckQueue(events)
 	// Ignore the duplicates from a lease or session that expired on a busy machine, because
@@ -248,20 +250,20 @@ func (s *once) judge() error {
 	}
 	double := slices.DeleteFunc(slices.Clone(q.Duplicated), func(id string) bool { return ended[id] })
 	if n := len(q.Duplicated) - len(double); n > 0 {
-		s.probe.Note("Not counted: %s redelivered because a lease or session ended.", bench.Amount(n, "message", "messages"))
+		s.probe.Note("Not counted: %s redelivered because a lease or session ended.", bench.FormatCount(n, "message", "messages"))
 	}
-	lost := fmt.Sprintf("of %s, with %d publish responses and %d ack responses lost", bench.Amount(s.n, "message", "messages"), s.losses[onPublish], s.losses[onSettle])
-	if !s.answers {
+	lost := fmt.Sprintf("of %s, with %d publish responses and %d ack responses lost", bench.FormatCount(s.n, "message", "messages"), s.losses[onPublish], s.losses[onSettle])
+	if !s.acksHaveResponses {
 		lost += " (acks have no response)"
 	}
 	switch {
 	case len(q.Unexpected) > 0:
-		return fmt.Errorf("%s arrived that were never published: %q", bench.Amount(len(q.Unexpected), "message", "messages"), q.Unexpected[0])
+		return fmt.Errorf("%s arrived that were never published: %q", bench.FormatCount(len(q.Unexpected), "message", "messages"), q.Unexpected[0])
 	case len(q.Lost) > 0:
-		s.story(events, q.Lost[0])
+		s.copyEventsToReport(events, q.Lost[0])
 		s.probe.Answer(boundary.DeliverExactlyOnce, boundary.Lost, "%s, %d never arrived", lost, len(q.Lost))
 	case len(double) > 0:
-		s.story(events, double[0])
+		s.copyEventsToReport(events, double[0])
 		s.probe.Answer(boundary.DeliverExactlyOnce, boundary.Duplicates, "%s, %d arrived more than once, and none is missing", lost, len(double))
 	default:
 		s.probe.Answer(boundary.DeliverExactlyOnce, boundary.Once, "%s, each arrived once", lost)
@@ -269,8 +271,9 @@ func (s *once) judge() error {
 	return nil
 }
 
-// story copies the events of one message from the long history into the report's history.
-func (s *once) story(events []report.Event, id string) {
+// copyEventsToReport copies the events of one message from the long history into the report's
+// history.
+func (s *exactlyOnceRun) copyEventsToReport(events []report.Event, id string) {
 	s.probe.Note("the events of %q, timed from the start of the load:", id)
 	for _, e := range events {
 		if e.ID == id {

@@ -15,12 +15,12 @@ import (
 // deadline, to test that the message isn't redelivered early.
 const tick = time.Millisecond
 
-// watch waits until r gets the message id or the broker's clock reaches stop. It returns the
+// receiveUntil waits until r gets the message id or the broker's clock reaches stop. It returns the
 // delivery, which is zero if none arrived, and the broker's time at that point.
 //
 // It advances a manual clock by step at a time, so that an early redelivery is timed correctly.
 // When that clock has reached stop, it still waits for the duration last, in real time.
-func watch(ctx context.Context, b *bench.Bench, r broker.Receiver, id string, stop time.Time, step, last time.Duration) (d broker.Delivery, at time.Time, err error) {
+func receiveUntil(ctx context.Context, b *bench.Bench, r broker.Receiver, id string, stop time.Time, step, last time.Duration) (d broker.Delivery, at time.Time, err error) {
 	for {
 		left := stop.Sub(b.Now())
 		patience := max(left, tick)
@@ -51,47 +51,47 @@ func watch(ctx context.Context, b *bench.Bench, r broker.Receiver, id string, st
 	}
 }
 
-// untilDue waits on r for the redelivery of message id, which another consumer may hold until
+// timeRedelivery waits on r for the redelivery of message id, which another consumer may hold until
 // deadline. The result shows whether it arrived early, on time, late or never.
 //
 // end is the expiry of the original lease, before any extension. If deadline is later, a manual
 // clock pauses just after end, long enough for a redelivery to arrive. Otherwise the clock would
 // run on, and an early redelivery would be timed too late.
-func untilDue(ctx context.Context, b *bench.Bench, r broker.Receiver, id string, end, deadline time.Time) (w wait, err error) {
+func timeRedelivery(ctx context.Context, b *bench.Bench, r broker.Receiver, id string, end, deadline time.Time) (w redeliveryTiming, err error) {
 	lease, patience := b.Target.Lease, b.Patience()
 	if end = end.Add(lease / 8); b.Instance.Advance != nil && end.Before(deadline) {
-		w.d, w.at, err = watch(ctx, b, r, id, end, lease/8, 3*patience)
-		if err != nil || w.came() {
-			w.early = w.came()
+		w.d, w.at, err = receiveUntil(ctx, b, r, id, end, lease/8, 3*patience)
+		if err != nil || w.arrived() {
+			w.early = w.arrived()
 			return w, err
 		}
 	}
-	w.d, w.at, err = watch(ctx, b, r, id, deadline.Add(-tick), lease/8, patience/2)
-	if err != nil || w.came() {
-		w.early = w.came() && w.at.Before(deadline)
+	w.d, w.at, err = receiveUntil(ctx, b, r, id, deadline.Add(-tick), lease/8, patience/2)
+	if err != nil || w.arrived() {
+		w.early = w.arrived() && w.at.Before(deadline)
 		return w, err
 	}
 	due := deadline.Add(bench.Slack(lease))
 	if b.Instance.Advance == nil {
 		due = due.Add(2 * patience) // allow for a busy machine
 	}
-	w.d, w.at, err = watch(ctx, b, r, id, due, bench.Slack(lease), b.LongWait())
-	if err != nil || w.came() {
+	w.d, w.at, err = receiveUntil(ctx, b, r, id, due, bench.Slack(lease), b.LongWait())
+	if err != nil || w.arrived() {
 		return w, err
 	}
 	w.late = true
-	w.d, w.at, err = watch(ctx, b, r, id, due.Add(2*lease), lease, patience/2)
+	w.d, w.at, err = receiveUntil(ctx, b, r, id, due.Add(2*lease), lease, patience/2)
 	return w, err
 }
 
-// wait is the result of timeRedelivery.
-type wait struct {
+// redeliveryTiming is the result of timeRedelivery.
+type redeliveryTiming struct {
 	d           broker.Delivery
 	at          time.Time // when the message arrived, or when the wait ended
 	early, late bool      // early means before the deadline; late means long after it, or never
 }
 
-func (w wait) came() bool { return w.d.ID != "" }
+func (w redeliveryTiming) arrived() bool { return w.d.ID != "" }
 
 var leaseProbe = bench.Probe{
 	Name: "lease", Run: probeLease,
@@ -151,16 +151,16 @@ func probeLease(ctx context.Context, b *bench.Bench) error {
 	if d.Lease.IsZero() {
 		return fmt.Errorf("the target declares a lease of %s, but %q has none", lease, d.ID)
 	}
-	w, err := untilDue(ctx, b, other, d.ID, asked.Add(lease), d.Lease)
+	w, err := timeRedelivery(ctx, b, other, d.ID, asked.Add(lease), d.Lease)
 	if err != nil {
 		return err
 	}
-	after, says := w.at.Sub(asked).Round(tick), d.Lease.Sub(asked).Round(tick)
-	if !w.came() {
+	after, reported := w.at.Sub(asked).Round(tick), d.Lease.Sub(asked).Round(tick)
+	if !w.arrived() {
 		if err := b.CheckAlive(ctx, e.Pub, other); err != nil {
 			return err
 		}
-		b.Answer(boundary.DeliverLeaseAccuracy, boundary.Never, "the delivery reported a lease of %s, but no other receiver got the message within %s", says, after)
+		b.Answer(boundary.DeliverLeaseAccuracy, boundary.Never, "the delivery reported a lease of %s, but no other receiver got the message within %s", reported, after)
 		b.NotVerifiable(boundary.DeliverLeaseClock, "the message was never redelivered, so its lease could not be measured")
 		return nil
 	}
@@ -169,11 +169,11 @@ func probeLease(ctx context.Context, b *bench.Bench) error {
 	}
 	switch {
 	case w.early:
-		b.Answer(boundary.DeliverLeaseAccuracy, boundary.Overstated, "the delivery reported a lease of %s, but another receiver got the message %s before its end", says, d.Lease.Sub(w.at).Round(tick))
+		b.Answer(boundary.DeliverLeaseAccuracy, boundary.Overstated, "the delivery reported a lease of %s, but another receiver got the message %s before its end", reported, d.Lease.Sub(w.at).Round(tick))
 	case w.late:
-		b.Answer(boundary.DeliverLeaseAccuracy, boundary.Understated, "the delivery reported a lease of %s, but another receiver got the message only after %s", says, after)
+		b.Answer(boundary.DeliverLeaseAccuracy, boundary.Understated, "the delivery reported a lease of %s, but another receiver got the message only after %s", reported, after)
 	default:
-		b.Answer(boundary.DeliverLeaseAccuracy, boundary.Exact, "the delivery reported a lease of %s; another receiver got the message %s after its end, and not before", says, w.at.Sub(d.Lease).Round(tick))
+		b.Answer(boundary.DeliverLeaseAccuracy, boundary.Exact, "the delivery reported a lease of %s; another receiver got the message %s after its end, and not before", reported, w.at.Sub(d.Lease).Round(tick))
 	}
 	if after < lease*9/10 {
 		b.Answer(boundary.DeliverLeaseClock, boundary.FromHandOver, "a message requested half a lease after the first went to another receiver only %s later: its lease of %s had started in a buffer", after, lease)
@@ -237,12 +237,12 @@ func probeExtend(ctx context.Context, b *bench.Bench) error {
 	if !o.State.OK() || o.Lease.IsZero() {
 		return fmt.Errorf("extend %q: %s until %s: %w", d.ID, o.State, o.Lease, o.Err)
 	}
-	w, err := untilDue(ctx, b, other, d.ID, d.Lease, o.Lease)
+	w, err := timeRedelivery(ctx, b, other, d.ID, d.Lease, o.Lease)
 	if err != nil {
 		return err
 	}
-	after, says := w.at.Sub(held).Round(tick), o.Lease.Sub(held).Round(tick)
-	if w.came() {
+	after, reported := w.at.Sub(held).Round(tick), o.Lease.Sub(held).Round(tick)
+	if w.arrived() {
 		if err := b.MustAck(ctx, other, &w.d); err != nil {
 			return err
 		}
@@ -251,18 +251,18 @@ func probeExtend(ctx context.Context, b *bench.Bench) error {
 	}
 	switch {
 	case w.early && after < lease*5/4:
-		b.Answer(boundary.DeliverLeaseExtend, boundary.Ignored, "Extend is %s, with a deadline %s after the delivery, but another receiver got the message after %s; the lease is %s", o.State, says, after, lease)
+		b.Answer(boundary.DeliverLeaseExtend, boundary.Ignored, "Extend is %s, with a deadline %s after the delivery, but another receiver got the message after %s; the lease is %s", o.State, reported, after, lease)
 	case w.early:
-		b.Answer(boundary.DeliverLeaseExtend, boundary.Overstated, "Extend is %s, with a deadline %s after the delivery, but another receiver got the message after %s", o.State, says, after)
+		b.Answer(boundary.DeliverLeaseExtend, boundary.Overstated, "Extend is %s, with a deadline %s after the delivery, but another receiver got the message after %s", o.State, reported, after)
 	case o.Lease.Sub(d.Lease) < lease/4:
 		b.Answer(boundary.DeliverLeaseExtend, boundary.Ignored, "Extend is %s, but moves the deadline by only %s, halfway through a lease of %s", o.State, o.Lease.Sub(d.Lease).Round(tick), lease)
-	case !w.came():
-		b.Answer(boundary.DeliverLeaseExtend, boundary.Never, "Extend is %s, with a deadline %s after the delivery, but no other receiver got the message within %s", o.State, says, after)
+	case !w.arrived():
+		b.Answer(boundary.DeliverLeaseExtend, boundary.Never, "Extend is %s, with a deadline %s after the delivery, but no other receiver got the message within %s", o.State, reported, after)
 	case w.late:
-		b.Answer(boundary.DeliverLeaseExtend, boundary.Late, "Extend is %s, with a deadline %s after the delivery, but no other receiver got the message before %s", o.State, says, after)
+		b.Answer(boundary.DeliverLeaseExtend, boundary.Late, "Extend is %s, with a deadline %s after the delivery, but no other receiver got the message before %s", o.State, reported, after)
 	default:
 		b.Answer(boundary.DeliverLeaseExtend, boundary.Honoured, "a lease of %s was extended halfway through, until %s after the delivery; another receiver got the message %s after that deadline, and not before",
-			lease, says, w.at.Sub(o.Lease).Round(tick))
+			lease, reported, w.at.Sub(o.Lease).Round(tick))
 	}
 	return nil
 }

@@ -58,7 +58,7 @@ func probeLeaseDefault(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	says := d.Lease.Sub(asked).Round(tick)
+	reported := d.Lease.Sub(asked).Round(tick)
 	switch {
 	case b.Target.Lease == 0 && d.Lease.IsZero():
 		b.Answer(id, boundary.NoLease, "the delivery has no deadline")
@@ -66,7 +66,7 @@ func probeLeaseDefault(ctx context.Context, b *bench.Bench) error {
 	case d.Lease.IsZero():
 		return fmt.Errorf("the target declares a lease, but %q has none", d.ID)
 	case b.Instance.Advance == nil:
-		b.Answer(id, nearest(says), "the delivery reports a lease of %s; the probe did not wait for it to end", says)
+		b.Answer(id, answerForDefaultLease(reported), "the delivery reports a lease of %s; the probe did not wait for it to end", reported)
 		return nil
 	}
 	other, err := b.NewReceiver(ctx)
@@ -78,7 +78,7 @@ func probeLeaseDefault(ctx context.Context, b *bench.Bench) error {
 		if c.answer == b.Target.Boundary.Entries[id].Declared {
 			last = b.LongWait() // an expected redelivery may take several round trips
 		}
-		before, _, err := watch(ctx, b, other, d.ID, asked.Add(c.lease*9/10), c.lease, 50*time.Millisecond)
+		before, _, err := receiveUntil(ctx, b, other, d.ID, asked.Add(c.lease*9/10), c.lease, 50*time.Millisecond)
 		if err != nil {
 			return err
 		}
@@ -86,12 +86,12 @@ func probeLeaseDefault(ctx context.Context, b *bench.Bench) error {
 			b.Answer(id, boundary.Other, "another receiver got the message after less than %s", c.lease*9/10)
 			return b.MustAck(ctx, other, &before)
 		}
-		due, _, err := watch(ctx, b, other, d.ID, asked.Add(c.lease*11/10), c.lease, last)
+		due, _, err := receiveUntil(ctx, b, other, d.ID, asked.Add(c.lease*11/10), c.lease, last)
 		if err != nil {
 			return err
 		}
 		if due.ID != "" {
-			b.Answer(id, c.answer, "another receiver got the message after between %s and %s; the delivery reported a lease of %s", c.lease*9/10, c.lease*11/10, says)
+			b.Answer(id, c.answer, "another receiver got the message after between %s and %s; the delivery reported a lease of %s", c.lease*9/10, c.lease*11/10, reported)
 			return b.MustAck(ctx, other, &due)
 		}
 	}
@@ -102,9 +102,9 @@ func probeLeaseDefault(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// nearest returns the answer of the entry in defaultLeases that is within 10% of lease, or Other
-// if there is none.
-func nearest(lease time.Duration) boundary.Answer {
+// answerForDefaultLease returns the answer of the entry in defaultLeases that is within 10% of
+// lease, or Other if there is none.
+func answerForDefaultLease(lease time.Duration) boundary.Answer {
 	for _, c := range defaultLeases {
 		if lease > c.lease*9/10 && lease < c.lease*11/10 {
 			return c.answer

@@ -40,7 +40,7 @@ func probeMembership(ctx context.Context, b *bench.Bench) error {
 	}
 	for round := 1; round <= rounds; round++ {
 		stay := b.Patience() * time.Duration(round) / (2 * rounds)
-		if err := visit(ctx, b, stay/10, stay); err != nil {
+		if err := joinAndLeave(ctx, b, stay/10, stay); err != nil {
 			return err
 		}
 		ms := b.Messages(4)
@@ -56,7 +56,7 @@ func probeMembership(ctx context.Context, b *bench.Bench) error {
 		if b.Instance.Advance == nil { // otherwise awaitAdvancingClock skips the lease or session
 			within += 2 * held
 		}
-		arrived, err := due(ctx, b, held, func(ctx context.Context) (bool, error) { return ackUntilOneOf(ctx, b, e.Rcv, ms, within) })
+		arrived, err := awaitAdvancingClock(ctx, b, held, func(ctx context.Context) (bool, error) { return ackUntilOneOf(ctx, b, e.Rcv, ms, within) })
 		if err != nil {
 			return err
 		}
@@ -69,10 +69,10 @@ func probeMembership(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// visit makes receivers join and leave the subscription. It opens one for each duration, and
+// joinAndLeave makes receivers join and leave the subscription. It opens one for each duration, and
 // they receive concurrently. Each closes after its duration or after its first message, which it
 // leaves unsettled.
-func visit(ctx context.Context, b *bench.Bench, durations ...time.Duration) error {
+func joinAndLeave(ctx context.Context, b *bench.Bench, durations ...time.Duration) error {
 	errs := make([]error, len(durations))
 	var wg sync.WaitGroup
 	defer wg.Wait()

@@ -78,7 +78,7 @@ func probeNack(ctx context.Context, b *bench.Bench) error {
 	case b.Target.Exclusive:
 		b.Answer(boundary.DeliverRedeliverNack, boundary.SameReceiver, "redelivered at once to the receiver that nacked it, because the subscription is exclusive; positions among %d messages: %v", nackBatch, places)
 	case behind == rounds:
-		b.Answer(boundary.DeliverRedeliverNack, boundary.Behind, "redelivered at once to another receiver, each time after the %s that waited", bench.Amount(nackBatch-1, "message", "messages"))
+		b.Answer(boundary.DeliverRedeliverNack, boundary.Behind, "redelivered at once to another receiver, each time after the %s that waited", bench.FormatCount(nackBatch-1, "message", "messages"))
 	default:
 		b.Answer(boundary.DeliverRedeliverNack, boundary.AtOnce, "redelivered at once to another receiver; positions among %d messages: %v", nackBatch, places)
 	}
@@ -147,7 +147,7 @@ func playNackRound(ctx context.Context, b *bench.Bench, e bench.Endpoints, taker
 		}
 		if ds[0].ID == d.ID {
 			n.place = got
-			return n, take(ctx, b, taker, nackBatch-got)
+			return n, receiveAndAck(ctx, b, taker, nackBatch-got)
 		}
 		if got++; got == nackBatch && b.Instance.Advance != nil {
 			patience = b.Patience() // all other messages have arrived
@@ -156,8 +156,8 @@ func playNackRound(ctx context.Context, b *bench.Bench, e bench.Endpoints, taker
 	return n, nil
 }
 
-// take receives and acks n messages.
-func take(ctx context.Context, b *bench.Bench, r broker.Receiver, n int) error {
+// receiveAndAck receives and acks n messages.
+func receiveAndAck(ctx context.Context, b *bench.Bench, r broker.Receiver, n int) error {
 	for range n {
 		d, err := b.MustReceive(ctx, r)
 		if err != nil {
@@ -204,13 +204,13 @@ func probeNackDelay(ctx context.Context, b *bench.Bench) error {
 	if !o.State.OK() {
 		return fmt.Errorf("nack %q: %s: %w", d.ID, o.State, o.Err)
 	}
-	after, came, err := comesAgain(ctx, b, e.Rcv, d.ID, start, delay, boundary.DeliverRedeliverNackDelay)
+	after, arrived, err := awaitRedelivery(ctx, b, e.Rcv, d.ID, start, delay, boundary.DeliverRedeliverNackDelay)
 	if err != nil {
 		return err
 	}
 	// Allow a tenth of the delay for the granularity of the broker's timers.
 	switch {
-	case !came:
+	case !arrived:
 		return fmt.Errorf("not redelivered within %s after a nack", after)
 	case after < delay/4 && b.Instance.Advance == nil, after == 0:
 		b.Answer(boundary.DeliverRedeliverNackDelay, boundary.Ignored, "redelivered after %s; the nack's delay was %s", after, delay)

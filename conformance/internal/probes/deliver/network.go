@@ -48,7 +48,7 @@ func probeNetwork(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	returns, err := halfOpen(ctx, b, e)
+	returns, err := checkSilentNetwork(ctx, b, e)
 	if err != nil {
 		return err
 	}
@@ -59,16 +59,16 @@ func probeNetwork(ctx context.Context, b *bench.Bench) error {
 	if e, err = b.Reopen(ctx, e); err != nil {
 		return err
 	}
-	return slowLine(ctx, b, e)
+	return checkSlowLink(ctx, b, e)
 }
 
-// halfOpen looks for a call that hangs beyond its context, or guesses its outcome, when
+// checkSilentNetwork looks for a call that hangs beyond its context, or guesses its outcome, when
 // the network drops all traffic without closing connections, as after a router failure.
 //
 // With a message in flight, it freezes the network and lets a Publish, a Settle and a Receive
 // run until their contexts end. It then restores the network, retries the publish and the ack,
 // and checks that delivery resumes. It returns false if the Receive never returned.
-func halfOpen(ctx context.Context, b *bench.Bench, e bench.Endpoints) (returns bool, err error) {
+func checkSilentNetwork(ctx context.Context, b *bench.Bench, e bench.Endpoints) (returns bool, err error) {
 	// Give each call its own established connection. A call that connects during the freeze
 	// could fail in the TLS handshake. It would then know that nothing was sent, and rightly not
 	// report Unknown.
@@ -88,7 +88,7 @@ func halfOpen(ctx context.Context, b *bench.Bench, e bench.Endpoints) (returns b
 		return false, err
 	}
 	m := b.Message()
-	carry, err := b.Silence(ctx)
+	restore, err := b.Silence(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -138,7 +138,7 @@ func halfOpen(ctx context.Context, b *bench.Bench, e bench.Endpoints) (returns b
 	if err := context.Cause(ctx); err != nil {
 		return false, err
 	}
-	if err := carry(); err != nil {
+	if err := restore(); err != nil {
 		return false, err
 	}
 
@@ -148,7 +148,7 @@ func halfOpen(ctx context.Context, b *bench.Bench, e bench.Endpoints) (returns b
 	case publish.receipt.Verdict != broker.Unknown:
 		b.Answer(boundary.PublishHalfOpen, boundary.Guessed, "no response arrived, but the receipt is %s: %v", publish.receipt.Verdict, publish.receipt.Err)
 	default:
-		again, err := untilGood(ctx, b, e.Pub, m)
+		again, err := publishUntilOK(ctx, b, e.Pub, m)
 		if err != nil {
 			return false, err
 		}
@@ -180,15 +180,15 @@ func halfOpen(ctx context.Context, b *bench.Bench, e bench.Endpoints) (returns b
 	if receive.err != nil && !errors.Is(receive.err, context.DeadlineExceeded) {
 		b.Note("the Receive on the silent network ended with: %v", receive.err)
 	}
-	if err := receivesAgain(ctx, b, e, idle, m); err != nil {
+	if err := checkDeliveryResumes(ctx, b, e, idle, m); err != nil {
 		return false, err
 	}
 	return true, c.Close(ctx)
 }
 
-// untilGood publishes m, and retries while the publisher reconnects. It returns the last
+// publishUntilOK publishes m, and retries while the publisher reconnects. It returns the last
 // receipt.
-func untilGood(ctx context.Context, b *bench.Bench, p broker.Publisher, m broker.Message) (r broker.Receipt, err error) {
+func publishUntilOK(ctx context.Context, b *bench.Bench, p broker.Publisher, m broker.Message) (r broker.Receipt, err error) {
 	for deadline := time.Now().Add(b.LongWait() + silenceGrace); ; {
 		try, cancel := context.WithTimeout(ctx, 5*time.Second)
 		r = b.Publish(try, p, m)[0]
@@ -202,18 +202,18 @@ func untilGood(ctx context.Context, b *bench.Bench, p broker.Publisher, m broker
 	}
 }
 
-// receivesAgain answers deliver.half-open: whether delivery resumes after the freeze.
-func receivesAgain(ctx context.Context, b *bench.Bench, e bench.Endpoints, idle broker.Receiver, m broker.Message) error {
+// checkDeliveryResumes answers deliver.half-open: whether delivery resumes after the freeze.
+func checkDeliveryResumes(ctx context.Context, b *bench.Bench, e bench.Endpoints, idle broker.Receiver, m broker.Message) error {
 	rcv := idle
 	if b.Target.Exclusive {
 		rcv = e.Rcv // all messages are assigned to this receiver
 	}
 	last := b.Message()
-	if r, err := untilGood(ctx, b, e.Pub, last); err != nil || !r.Verdict.OK() {
+	if r, err := publishUntilOK(ctx, b, e.Pub, last); err != nil || !r.Verdict.OK() {
 		return errors.Join(err, r.Err)
 	}
-	came := map[string]bool{}
-	for deadline := time.Now().Add(b.LongWait() + silenceGrace); !came[last.ID] || !came[m.ID]; {
+	arrived := map[string]bool{}
+	for deadline := time.Now().Add(b.LongWait() + silenceGrace); !arrived[last.ID] || !arrived[m.ID]; {
 		within := time.Until(deadline)
 		if within <= 0 {
 			break
@@ -233,24 +233,24 @@ func receivesAgain(ctx context.Context, b *bench.Bench, e bench.Endpoints, idle 
 			return err
 		}
 		for i := range ds {
-			came[ds[i].ID] = true
+			arrived[ds[i].ID] = true
 		}
 	}
-	if !came[last.ID] || !came[m.ID] {
-		b.Answer(boundary.DeliverHalfOpen, boundary.Stuck, "after the network was restored, the earlier and later messages did not all arrive: %v", came)
+	if !arrived[last.ID] || !arrived[m.ID] {
+		b.Answer(boundary.DeliverHalfOpen, boundary.Stuck, "after the network was restored, the earlier and later messages did not all arrive: %v", arrived)
 		return nil
 	}
 	b.Answer(boundary.DeliverHalfOpen, boundary.Recovers, "the Receive ended with its context, and all messages arrived after the network was restored")
 	return nil
 }
 
-// longLine simulates an intercontinental link with little bandwidth.
-var longLine = target.Network{Delay: 150 * time.Millisecond, BytesPerSecond: 50_000}
+// slowLink simulates an intercontinental link with little bandwidth.
+var slowLink = target.Network{Delay: 150 * time.Millisecond, BytesPerSecond: 50_000}
 
-// longEnough is how long to wait for a message over longLine before giving up.
-const longEnough = 15 * time.Second
+// slowLinkTimeout is how long to wait for a message over slowLink before giving up.
+const slowLinkTimeout = 15 * time.Second
 
-// slowLine looks for a receiver that expects faster responses than a slow link allows.
+// checkSlowLink looks for a receiver that expects faster responses than a slow link allows.
 // Such a receiver keeps restarting its requests and gets nothing, or releases late
 // messages until they reach their delivery limit.
 //
@@ -258,8 +258,8 @@ const longEnough = 15 * time.Second
 // messages of 2 KiB, and receives and acks them. It receives the last three with calls
 // that are shorter than a round trip. It then checks for redeliveries over a new, fast
 // connection.
-func slowLine(ctx context.Context, b *bench.Bench, e bench.Endpoints) error {
-	carry, err := b.SetNetwork(ctx, longLine, "data is delayed by %s in each direction, and a connection carries %d bytes a second", longLine.Delay, longLine.BytesPerSecond)
+func checkSlowLink(ctx context.Context, b *bench.Bench, e bench.Endpoints) error {
+	restore, err := b.SetNetwork(ctx, slowLink, "data is delayed by %s in each direction, and a connection carries %d bytes a second", slowLink.Delay, slowLink.BytesPerSecond)
 	if err != nil {
 		return err
 	}
@@ -271,15 +271,15 @@ func slowLine(ctx context.Context, b *bench.Bench, e bench.Endpoints) error {
 		return err
 	}
 	began := time.Now()
-	copies, came, worn := map[string]int{}, 0, 0
+	copies, arrived, repeated := map[string]int{}, 0, 0
 	for i := range ms {
 		copies[ms[i].ID] = 0
 	}
-	limit := longEnough + b.Target.SlowStart
-	for last := began; came < len(ms) && time.Since(last) < limit; {
-		most, within := min(2, len(ms)/2-came), limit-time.Since(last)
+	limit := slowLinkTimeout + b.Target.SlowStart
+	for last := began; arrived < len(ms) && time.Since(last) < limit; {
+		most, within := min(2, len(ms)/2-arrived), limit-time.Since(last)
 		if most <= 0 {
-			most, within = 2, longLine.Delay/2
+			most, within = 2, slowLink.Delay/2
 		}
 		ds, err := b.Receive(ctx, e.Rcv, most, within)
 		if err != nil {
@@ -290,20 +290,20 @@ func slowLine(ctx context.Context, b *bench.Bench, e bench.Endpoints) error {
 		}
 		for i := range ds {
 			n, ours := copies[ds[i].ID]
-			if !ours { // left over from halfOpen
+			if !ours { // left over from checkSilentNetwork
 				continue
 			}
 			last = time.Now()
 			if copies[ds[i].ID]++; n == 0 {
-				came++
+				arrived++
 			}
 			if ds[i].Attempt.Number > 1 {
-				worn++
+				repeated++
 			}
 		}
 	}
 	took := time.Since(began).Round(time.Millisecond)
-	if err := carry(); err != nil {
+	if err := restore(); err != nil {
 		return err
 	}
 	again, err := b.Redeliveries(ctx, e, b.RelaxedLease())
@@ -312,14 +312,14 @@ func slowLine(ctx context.Context, b *bench.Bench, e bench.Endpoints) error {
 	}
 	for id := range copies {
 		if copies[id]+again[id] > 1 {
-			worn++
+			repeated++
 		}
 	}
 	switch {
-	case came < len(ms):
-		b.Answer(boundary.DeliverSlow, boundary.Stuck, "%d of %d messages arrived within %s", came, len(ms), took)
-	case worn > 0:
-		b.Answer(boundary.DeliverSlow, boundary.Redelivered, "all %d messages arrived within %s, but %d of them twice or at a later attempt", len(ms), took, worn)
+	case arrived < len(ms):
+		b.Answer(boundary.DeliverSlow, boundary.Stuck, "%d of %d messages arrived within %s", arrived, len(ms), took)
+	case repeated > 0:
+		b.Answer(boundary.DeliverSlow, boundary.Redelivered, "all %d messages arrived within %s, but %d of them twice or at a later attempt", len(ms), took, repeated)
 	default:
 		b.Answer(boundary.DeliverSlow, boundary.Once, "all %d messages arrived within %s, each once and at its first attempt", len(ms), took)
 	}

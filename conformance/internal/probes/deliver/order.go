@@ -54,7 +54,7 @@ func probeOrder(ctx context.Context, b *bench.Bench) error {
 	}
 	given := false
 	for done := 0; done < len(ms); {
-		d, err := next(ctx, b, e.Rcv)
+		d, err := receiveAfterNack(ctx, b, e.Rcv)
 		if err != nil {
 			return err
 		}
@@ -64,7 +64,7 @@ func probeOrder(ctx context.Context, b *bench.Bench) error {
 		}
 		if d.ID == want[1] && !given {
 			given = true
-			if err := giveBack(ctx, b, e.Rcv, &d); err != nil {
+			if err := nackWithDelay(ctx, b, e.Rcv, &d); err != nil {
 				return err
 			}
 			continue
@@ -85,7 +85,7 @@ func probeOrder(ctx context.Context, b *bench.Bench) error {
 	case len(late) > 0:
 		b.Answer(boundary.DeliverOrderKey, boundary.UntilNack, "first deliveries were in order; after a nack these messages were overtaken: %v", late)
 	default:
-		b.Answer(boundary.DeliverOrderKey, boundary.OverNack, "%s of the key arrived in order, although one was nacked", bench.Amount(len(want), "message", "messages"))
+		b.Answer(boundary.DeliverOrderKey, boundary.OverNack, "%s of the key arrived in order, although one was nacked", bench.FormatCount(len(want), "message", "messages"))
 	}
 	return nil
 }
@@ -93,8 +93,8 @@ func probeOrder(ctx context.Context, b *bench.Bench) error {
 // orderDelay is the delay of a nack, which gives later messages time to overtake.
 const orderDelay = 300 * time.Millisecond
 
-// giveBack nacks with orderDelay, or without a delay if the broker doesn't support one.
-func giveBack(ctx context.Context, b *bench.Bench, r broker.Receiver, d *broker.Delivery) error {
+// nackWithDelay nacks with orderDelay, or without a delay if the broker doesn't support one.
+func nackWithDelay(ctx context.Context, b *bench.Bench, r broker.Receiver, d *broker.Delivery) error {
 	o := b.Settle(ctx, r, d, broker.Nack, orderDelay)
 	if errors.Is(o.Err, broker.ErrUnsupported) {
 		o = b.Settle(ctx, r, d, broker.Nack, 0)
@@ -105,13 +105,13 @@ func giveBack(ctx context.Context, b *bench.Bench, r broker.Receiver, d *broker.
 	return nil
 }
 
-// next is like Bench.MustReceive, for a message that may have been nacked with orderDelay. If
-// nothing arrives at once, it advances a manual clock by that delay.
-func next(ctx context.Context, b *bench.Bench, r broker.Receiver) (broker.Delivery, error) {
+// receiveAfterNack is like Bench.MustReceive, for a message that may have been nacked with
+// orderDelay. If nothing arrives at once, it advances a manual clock by that delay.
+func receiveAfterNack(ctx context.Context, b *bench.Bench, r broker.Receiver) (broker.Delivery, error) {
 	if b.Instance.Advance != nil {
 		ds, err := b.Receive(ctx, r, 1, 20*time.Millisecond)
 		if err != nil || len(ds) > 0 {
-			return first(ds), err
+			return firstOrZero(ds), err
 		}
 		if err := b.Wait(ctx, orderDelay); err != nil {
 			return broker.Delivery{}, err
@@ -120,7 +120,7 @@ func next(ctx context.Context, b *bench.Bench, r broker.Receiver) (broker.Delive
 	return b.MustReceive(ctx, r)
 }
 
-func first(ds []broker.Delivery) broker.Delivery {
+func firstOrZero(ds []broker.Delivery) broker.Delivery {
 	if len(ds) == 0 {
 		return broker.Delivery{}
 	}
@@ -152,7 +152,7 @@ func probeOrderClose(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	ms := ofKey(b, "closed", 3)
+	ms := messagesWithKey(b, "closed", 3)
 	if _, err := b.MustPublish(ctx, e.Pub, ms...); err != nil {
 		return err
 	}
@@ -185,7 +185,7 @@ func probeOrderClose(ctx context.Context, b *bench.Bench) error {
 		// too short, the probe may miss a reordering, but it can't report a false one.
 		time.AfterFunc(b.Patience()/4, closeHolder)
 	}
-	d, err := due(ctx, b, max(b.Target.Lease, b.Target.Session), func(ctx context.Context) (broker.Delivery, error) { return b.MustReceive(ctx, next) })
+	d, err := awaitAdvancingClock(ctx, b, max(b.Target.Lease, b.Target.Session), func(ctx context.Context) (broker.Delivery, error) { return b.MustReceive(ctx, next) })
 	if err := <-closed; err != nil {
 		b.Note("closing the first receiver: %v", err)
 	}
@@ -200,9 +200,9 @@ func probeOrderClose(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// orderedEnds is like Bench.Setup, but sets Entity.Ordered. If the broker doesn't support that,
+// setupOrdered is like Bench.Setup, but sets Entity.Ordered. If the broker doesn't support that,
 // it creates an unordered subscription and sets refused.
-func orderedEnds(ctx context.Context, b *bench.Bench, change func(*broker.Entity)) (e bench.Endpoints, refused bool, err error) {
+func setupOrdered(ctx context.Context, b *bench.Bench, change func(*broker.Entity)) (e bench.Endpoints, refused bool, err error) {
 	e, err = b.Setup(ctx, func(w *broker.Entity) {
 		w.Ordered = true
 		if change != nil {
@@ -217,8 +217,8 @@ func orderedEnds(ctx context.Context, b *bench.Bench, change func(*broker.Entity
 	return e, false, err
 }
 
-// ofKey returns n new messages with the given key.
-func ofKey(b *bench.Bench, key string, n int) []broker.Message {
+// messagesWithKey returns n new messages with the given key.
+func messagesWithKey(b *bench.Bench, key string, n int) []broker.Message {
 	ms := b.Messages(n)
 	for i := range ms {
 		ms[i].Key = key
@@ -242,20 +242,20 @@ var orderRedeliveryProbe = bench.Probe{
 // deliveries. It repeats that with another key, but holds the first message until its
 // lease expires. Without leases, it closes the receiver instead.
 func probeOrderRedelivery(ctx context.Context, b *bench.Bench) error {
-	e, refused, err := orderedEnds(ctx, b, nil)
+	e, refused, err := setupOrdered(ctx, b, nil)
 	if err != nil {
 		return err
 	}
-	nacked, err := afterFirst(ctx, b, &e, "nacked", func(d *broker.Delivery) error { return giveBack(ctx, b, e.Rcv, d) })
+	nacked, err := orderAfterRelease(ctx, b, &e, "nacked", func(d *broker.Delivery) error { return nackWithDelay(ctx, b, e.Rcv, d) })
 	if err != nil {
 		return err
 	}
 	if refused {
-		b.Answer(boundary.DeliverOrderRedelivery, boundary.None, "the subscription promises no order; in this run a key's messages arrived as %s", list(nacked))
+		b.Answer(boundary.DeliverOrderRedelivery, boundary.None, "the subscription promises no order; in this run a key's messages arrived as %s", formatNumbers(nacked))
 		return nil
 	}
 	how := "the end of its lease"
-	expired, err := afterFirst(ctx, b, &e, "expired", func(*broker.Delivery) error {
+	expired, err := orderAfterRelease(ctx, b, &e, "expired", func(*broker.Delivery) error {
 		if lease := b.Target.Lease; lease > 0 {
 			return b.Wait(ctx, lease+bench.Slack(lease))
 		}
@@ -274,29 +274,29 @@ func probeOrderRedelivery(ctx context.Context, b *bench.Bench) error {
 	}
 	switch {
 	case nacked[0] != 1 || expired[0] != 1:
-		b.Answer(boundary.DeliverOrderRedelivery, boundary.None, "out of order at their first delivery: %s, %s", list(nacked), list(expired))
+		b.Answer(boundary.DeliverOrderRedelivery, boundary.None, "out of order at their first delivery: %s, %s", formatNumbers(nacked), formatNumbers(expired))
 	case nacked[1] != 1:
-		b.Answer(boundary.DeliverOrderRedelivery, boundary.Overtaken, "after a nack of the first message, the order was %s; after %s it was %s", list(nacked), how, list(expired))
+		b.Answer(boundary.DeliverOrderRedelivery, boundary.Overtaken, "after a nack of the first message, the order was %s; after %s it was %s", formatNumbers(nacked), how, formatNumbers(expired))
 	case expired[1] != 1:
-		b.Answer(boundary.DeliverOrderRedelivery, boundary.UntilExpiry, "after a nack of the first message, the order was %s; after %s it was %s", list(nacked), how, list(expired))
+		b.Answer(boundary.DeliverOrderRedelivery, boundary.UntilExpiry, "after a nack of the first message, the order was %s; after %s it was %s", formatNumbers(nacked), how, formatNumbers(expired))
 	default:
-		b.Answer(boundary.DeliverOrderRedelivery, boundary.OverNack, "after a nack of the first message, the order was %s; after %s it was %s", list(nacked), how, list(expired))
+		b.Answer(boundary.DeliverOrderRedelivery, boundary.OverNack, "after a nack of the first message, the order was %s; after %s it was %s", formatNumbers(nacked), how, formatNumbers(expired))
 	}
 	return nil
 }
 
-// afterFirst publishes three messages of a key, and calls release with the first delivery, to
-// cause its redelivery. It acks the later deliveries until each message is acked. It returns the
-// messages' numbers, from 1 to 3, in the order of delivery.
-func afterFirst(ctx context.Context, b *bench.Bench, e *bench.Endpoints, key string, letGo func(*broker.Delivery) error) ([]int, error) {
-	ms := ofKey(b, key, 3)
+// orderAfterRelease publishes three messages of a key, and calls release with the first
+// delivery, to cause its redelivery. It acks the later deliveries until each message is acked.
+// It returns the messages' numbers, from 1 to 3, in the order of delivery.
+func orderAfterRelease(ctx context.Context, b *bench.Bench, e *bench.Endpoints, key string, release func(*broker.Delivery) error) ([]int, error) {
+	ms := messagesWithKey(b, key, 3)
 	if _, err := b.MustPublish(ctx, e.Pub, ms...); err != nil {
 		return nil, err
 	}
-	var came []int
+	var arrived []int
 	acked := map[string]bool{}
 	for len(acked) < len(ms) {
-		d, err := next(ctx, b, e.Rcv)
+		d, err := receiveAfterNack(ctx, b, e.Rcv)
 		if err != nil {
 			return nil, err
 		}
@@ -308,9 +308,9 @@ func afterFirst(ctx context.Context, b *bench.Bench, e *bench.Endpoints, key str
 			}
 			continue
 		}
-		came = append(came, n+1)
-		if len(came) == 1 {
-			if err := letGo(&d); err != nil {
+		arrived = append(arrived, n+1)
+		if len(arrived) == 1 {
+			if err := release(&d); err != nil {
 				return nil, err
 			}
 			continue
@@ -320,11 +320,11 @@ func afterFirst(ctx context.Context, b *bench.Bench, e *bench.Endpoints, key str
 		}
 		acked[d.ID] = true
 	}
-	return came, nil
+	return arrived, nil
 }
 
-// list formats numbers, separated by spaces.
-func list(ns []int) string { return strings.Trim(fmt.Sprint(ns), "[]") }
+// formatNumbers formats numbers, separated by spaces.
+func formatNumbers(ns []int) string { return strings.Trim(fmt.Sprint(ns), "[]") }
 
 // headOfLineLease is the lease that the probe requests. It is long enough that the held message
 // is not redelivered while the probe waits for blocked messages.
@@ -347,7 +347,7 @@ var headOfLineProbe = bench.Probe{
 // second receiver acks all messages that it can get, and then the first receiver does the same.
 // Finally the held message is acked, and the blocked messages must arrive.
 func probeHeadOfLine(ctx context.Context, b *bench.Bench) error {
-	e, _, err := orderedEnds(ctx, b, func(w *broker.Entity) {
+	e, _, err := setupOrdered(ctx, b, func(w *broker.Entity) {
 		if b.Target.WishLease {
 			w.Lease = max(w.Lease, headOfLineLease)
 		}
@@ -355,7 +355,7 @@ func probeHeadOfLine(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	ms := append(ofKey(b, "a", 2), ofKey(b, "b", 2)...)
+	ms := append(messagesWithKey(b, "a", 2), messagesWithKey(b, "b", 2)...)
 	keys := map[string]string{}
 	for _, m := range ms {
 		keys[m.ID] = m.Key
@@ -381,22 +381,22 @@ func probeHeadOfLine(ctx context.Context, b *bench.Bench) error {
 		first = b.LongWait() // a message is expected, so wait longer; the answer doesn't depend on this
 	}
 	if other != nil {
-		if err := takeSome(ctx, b, other, first); err != nil {
+		if err := ackOneBatch(ctx, b, other, first); err != nil {
 			return err
 		}
-		if err := takeWhatComes(ctx, b, other, within, keys); err != nil {
+		if err := ackUntilIdle(ctx, b, other, within, keys); err != nil {
 			return err
 		}
 	}
-	elsewhere := came(b, keys, held.ID)
-	if err := takeWhatComes(ctx, b, e.Rcv, within, keys); err != nil {
+	elsewhere := deliveredIDs(b, keys, held.ID)
+	if err := ackUntilIdle(ctx, b, e.Rcv, within, keys); err != nil {
 		return err
 	}
-	anywhere := came(b, keys, held.ID)
+	anywhere := deliveredIDs(b, keys, held.ID)
 	if o := b.Settle(ctx, e.Rcv, &held, broker.Ack, 0); !o.State.OK() {
 		return fmt.Errorf("ack %q, which was held throughout: %s: %w", held.ID, o.State, o.Err)
 	}
-	if err := theRest(ctx, b, len(ms)-1, keys, held.ID, e.Rcv, other); err != nil {
+	if err := awaitRemaining(ctx, b, len(ms)-1, keys, held.ID, e.Rcv, other); err != nil {
 		return err
 	}
 	later, others := 0, 0
@@ -422,29 +422,29 @@ func probeHeadOfLine(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// theRest receives from all of rs until n messages other than held have been delivered.
-func theRest(ctx context.Context, b *bench.Bench, n int, keys map[string]string, held string, rs ...broker.Receiver) error {
+// awaitRemaining receives from all of rs until n messages other than held have been delivered.
+func awaitRemaining(ctx context.Context, b *bench.Bench, n int, keys map[string]string, held string, rs ...broker.Receiver) error {
 	for end := time.Now().Add(b.LongWait()); ; {
-		have := len(came(b, keys, held))
+		have := len(deliveredIDs(b, keys, held))
 		if have >= n {
 			return nil
 		}
 		if time.Now().After(end) {
-			return fmt.Errorf("%s never arrived, although the earlier message of the key was acked", bench.Amount(n-have, "message", "messages"))
+			return fmt.Errorf("%s never arrived, although the earlier message of the key was acked", bench.FormatCount(n-have, "message", "messages"))
 		}
 		for _, r := range rs {
 			if r == nil {
 				continue
 			}
-			if err := takeWhatComes(ctx, b, r, b.Patience()/4, keys); err != nil {
+			if err := ackUntilIdle(ctx, b, r, b.Patience()/4, keys); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-// came returns the IDs in keys that have been delivered so far, except held.
-func came(b *bench.Bench, keys map[string]string, held string) map[string]bool {
+// deliveredIDs returns the IDs in keys that have been delivered so far, except held.
+func deliveredIDs(b *bench.Bench, keys map[string]string, held string) map[string]bool {
 	ids := map[string]bool{}
 	for _, e := range b.History.Events() {
 		if _, ours := keys[e.ID]; ours && e.Kind == history.Delivery && e.ID != held {
@@ -454,10 +454,10 @@ func came(b *bench.Bench, keys map[string]string, held string) map[string]bool {
 	return ids
 }
 
-// takeWhatComes receives and acks until nothing arrives in time, or every message in keys
+// ackUntilIdle receives and acks until nothing arrives in time, or every message in keys
 // has been delivered.
-func takeWhatComes(ctx context.Context, b *bench.Bench, r broker.Receiver, within time.Duration, keys map[string]string) error {
-	for len(came(b, keys, "")) < len(keys) {
+func ackUntilIdle(ctx context.Context, b *bench.Bench, r broker.Receiver, within time.Duration, keys map[string]string) error {
+	for len(deliveredIDs(b, keys, "")) < len(keys) {
 		ds, err := b.Receive(ctx, r, 8, within)
 		if err != nil || len(ds) == 0 {
 			return err
@@ -469,8 +469,8 @@ func takeWhatComes(ctx context.Context, b *bench.Bench, r broker.Receiver, withi
 	return nil
 }
 
-// takeSome calls Receive once, and acks the deliveries.
-func takeSome(ctx context.Context, b *bench.Bench, r broker.Receiver, within time.Duration) error {
+// ackOneBatch calls Receive once, and acks the deliveries.
+func ackOneBatch(ctx context.Context, b *bench.Bench, r broker.Receiver, within time.Duration) error {
 	ds, err := b.Receive(ctx, r, 8, within)
 	if err != nil || len(ds) == 0 {
 		return err

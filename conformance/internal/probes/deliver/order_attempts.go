@@ -49,7 +49,7 @@ func probeOrderAttempts(ctx context.Context, b *bench.Bench) error {
 		b.NotApplicable(claim, "deliveries have no lease")
 		return nil
 	}
-	ms := ofKey(b, "key", 3)
+	ms := messagesWithKey(b, "key", 3)
 	if _, err := b.MustPublish(ctx, e.Pub, ms...); err != nil {
 		return err
 	}

@@ -31,7 +31,7 @@ var orderReplicasProbe = bench.Probe{
 // like sharing.
 func probeOrderReplicas(ctx context.Context, b *bench.Bench) error {
 	const claim = boundary.DeliverOrderReplicas
-	e, err := partitionedEnds(ctx, b)
+	e, err := setupPartitioned(ctx, b)
 	if errors.Is(err, broker.ErrUnsupported) {
 		b.NotApplicable(claim, "an ordered subscription is refused: %v", err)
 		return nil
@@ -92,9 +92,9 @@ func probeOrderReplicas(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// partitionedEnds is like Bench.Setup, but requests an ordered subscription with a long lease.
+// setupPartitioned is like Bench.Setup, but requests an ordered subscription with a long lease.
 // It also requests four partitions if the broker supports them.
-func partitionedEnds(ctx context.Context, b *bench.Bench) (e bench.Endpoints, err error) {
+func setupPartitioned(ctx context.Context, b *bench.Bench) (e bench.Endpoints, err error) {
 	for _, partitions := range []int{4, 0} {
 		e, err = b.Setup(ctx, func(w *broker.Entity) {
 			w.Ordered, w.Partitions = true, partitions
@@ -117,6 +117,6 @@ func checkTakeover(ctx context.Context, b *bench.Bench, active, standby broker.R
 	if err := active.Close(ctx); err != nil {
 		return fmt.Errorf("close the first receiver: %w", err)
 	}
-	_, err := due(ctx, b, max(b.Target.Lease, b.Target.Session), func(ctx context.Context) (broker.Delivery, error) { return b.MustReceive(ctx, standby) })
+	_, err := awaitAdvancingClock(ctx, b, max(b.Target.Lease, b.Target.Session), func(ctx context.Context) (broker.Delivery, error) { return b.MustReceive(ctx, standby) })
 	return err
 }

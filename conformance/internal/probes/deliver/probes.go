@@ -25,7 +25,7 @@ var Probes = []bench.Probe{
 	leaseMaxProbe,
 	leaseProbe,
 	leastPrivilegeProbe,
-	letterProbe,
+	deadLetterContentProbe,
 	membershipProbe,
 	nackDelayProbe,
 	nackProbe,

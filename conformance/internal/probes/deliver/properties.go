@@ -35,7 +35,7 @@ var standardProperties = broker.Headers{
 // It publishes a message with all standard properties, and compares them at the first
 // delivery, after a delayed nack, and in the dead-letter topic.
 func probeProperties(ctx context.Context, b *bench.Bench) error {
-	e, letters, err := withLetters(ctx, b, 5, 0)
+	e, deadLetters, err := setupWithDeadLetters(ctx, b, 5, 0)
 	if errors.Is(err, broker.ErrUnsupported) {
 		e, err = b.Setup(ctx, nil)
 	}
@@ -51,24 +51,24 @@ func probeProperties(ctx context.Context, b *bench.Bench) error {
 	if err != nil || propertiesDiffer(b, &d, "at the first delivery") {
 		return err
 	}
-	if err := giveBack(ctx, b, e.Rcv, &d); err != nil {
+	if err := nackWithDelay(ctx, b, e.Rcv, &d); err != nil {
 		return err
 	}
-	if d, err = next(ctx, b, e.Rcv); err != nil || propertiesDiffer(b, &d, "after a retry") {
+	if d, err = receiveAfterNack(ctx, b, e.Rcv); err != nil || propertiesDiffer(b, &d, "after a retry") {
 		return err
 	}
-	if letters == nil {
+	if deadLetters == nil {
 		b.Answer(boundary.DeliverProperties, boundary.Kept, "unchanged at the first delivery and after a retry; there is no dead-letter topic")
 		return b.MustAck(ctx, e.Rcv, &d)
 	}
 	if o := b.Settle(ctx, e.Rcv, &d, broker.DeadLetter, 0); !o.State.OK() {
 		return fmt.Errorf("dead-letter %q: %s: %w", d.ID, o.State, o.Err)
 	}
-	if d, err = b.MustReceive(ctx, letters); err != nil || propertiesDiffer(b, &d, "in the dead-letter topic") {
+	if d, err = b.MustReceive(ctx, deadLetters); err != nil || propertiesDiffer(b, &d, "in the dead-letter topic") {
 		return err
 	}
 	b.Answer(boundary.DeliverProperties, boundary.Kept, "unchanged at the first delivery, after a retry and in the dead-letter topic")
-	return b.MustAck(ctx, letters, &d)
+	return b.MustAck(ctx, deadLetters, &d)
 }
 
 // propertiesDiffer answers the claim and returns true if d's properties differ from the

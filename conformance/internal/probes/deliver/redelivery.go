@@ -43,17 +43,17 @@ func probeExpiry(ctx context.Context, b *bench.Bench) error {
 	// The broker's lease began no later than now. It began no earlier than the lease that the
 	// delivery reports, which is counted from the start of the Receive.
 	held := b.Now()
-	after, came, err := comesAgain(ctx, b, other, d.ID, held, lease, boundary.DeliverRedeliverExpiry)
+	after, arrived, err := awaitRedelivery(ctx, b, other, d.ID, held, lease, boundary.DeliverRedeliverExpiry)
 	if err != nil {
 		return err
 	}
-	if !came {
+	if !arrived {
 		if err := b.CheckAlive(ctx, e.Pub, other); err != nil {
 			return err
 		}
 	}
 	switch {
-	case !came:
+	case !arrived:
 		b.Answer(boundary.DeliverRedeliverExpiry, boundary.Never, "not redelivered within %s, with a lease of %s", after, lease)
 	case after > lease+bench.Slack(lease)+b.Patience():
 		b.Answer(boundary.DeliverRedeliverExpiry, boundary.Late, "redelivered after %s, with a lease of %s", after, lease)
@@ -65,14 +65,14 @@ func probeExpiry(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// comesAgain waits until r gets the message id, and acks it. It returns the time that has passed
-// on the broker's clock, counted from since, and whether the message arrived. It gives up after
-// four leases plus the target's patience.
+// awaitRedelivery waits until r gets the message id, and acks it. It returns the time that has
+// passed on the broker's clock, counted from since, and whether the message arrived. It gives up
+// after four leases plus the target's patience.
 //
 // With a manual clock, it advances the clock in steps and polls briefly after each. At the step
 // at which the declared answer predicts the redelivery, it waits longer. The declaration affects
 // only that wait, not the answer.
-func comesAgain(ctx context.Context, b *bench.Bench, r broker.Receiver, id string, since time.Time, lease time.Duration, claim boundary.Claim) (after time.Duration, came bool, err error) {
+func awaitRedelivery(ctx context.Context, b *bench.Bench, r broker.Receiver, id string, since time.Time, lease time.Duration, claim boundary.Claim) (after time.Duration, arrived bool, err error) {
 	const steps = 8
 	limit := 4*lease + b.Patience()
 	atOnce := b.Target.Boundary.Entries[claim].Declared == boundary.AtOnce
@@ -205,17 +205,17 @@ func probeCrash(ctx context.Context, b *bench.Bench) error {
 		return err
 	}
 	lease, session := b.RelaxedLease(), b.Target.Session
-	after, came, err := comesAgain(ctx, b, other, m.ID, held, max(lease, session), boundary.DeliverRedeliverCrash)
+	after, arrived, err := awaitRedelivery(ctx, b, other, m.ID, held, max(lease, session), boundary.DeliverRedeliverCrash)
 	if err != nil {
 		return err
 	}
-	if !came {
+	if !arrived {
 		if err := b.CheckAlive(ctx, e, other); err != nil {
 			return err
 		}
 	}
 	switch {
-	case !came:
+	case !arrived:
 		b.Answer(boundary.DeliverRedeliverCrash, boundary.Never, "not redelivered within %s", after)
 	case lease > 0 && after < lease*3/4:
 		b.Answer(boundary.DeliverRedeliverCrash, boundary.AtOnce, "redelivered after %s, with a lease of %s", after, lease)
@@ -230,7 +230,7 @@ func probeCrash(ctx context.Context, b *bench.Bench) error {
 	default:
 		b.Answer(boundary.DeliverRedeliverCrash, boundary.Late, "redelivered after %s", after)
 	}
-	if !came {
+	if !arrived {
 		b.Answer(boundary.EffectCrashAfterEffect, bench.AnswerForCount(bench.CheckEffects(b.History.Events())[m.ID]), "applied by the consumer that was killed before its ack; the message was never redelivered")
 		return nil
 	}

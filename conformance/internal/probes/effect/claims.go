@@ -22,7 +22,7 @@ func storeClaims(scenario string) []boundary.Claim {
 
 // hasClaim reports whether there is a claim about the scenario with a kind of store.
 func hasClaim(kind, scenario string) bool {
-	return slices.ContainsFunc(guardedClaims(scenario), func(c bench.Claim) bool { return c.ID == effectClaim(kind, scenario) })
+	return slices.ContainsFunc(storeClaimDefinitions(scenario), func(c bench.Claim) bool { return c.ID == effectClaim(kind, scenario) })
 }
 
 // The scenarios. Each is the last part of a claim's ID, after the store's kind.
@@ -60,10 +60,10 @@ var questions = map[string]string{
 	rewound:       "%s, how often is an effect applied if a log is read again from an earlier offset?",
 }
 
-// guardedClaims returns the definitions of the claims that test each kind of dedup store in the
-// given scenarios. Some kinds skip the scenarios in which they would behave like another kind or
-// scenario.
-func guardedClaims(scenarios ...string) []bench.Claim {
+// storeClaimDefinitions returns the definitions of the claims that test each kind of dedup store
+// in the given scenarios. Some kinds skip the scenarios in which they would behave like another
+// kind or scenario.
+func storeClaimDefinitions(scenarios ...string) []bench.Claim {
 	// If a store deduplicates by message ID, a rewind is the same as a replay, so it is left
 	// out.
 	copies := []string{crashBefore, crashAfter, zombied, replayed, commitUnknown}

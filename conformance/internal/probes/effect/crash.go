@@ -13,8 +13,8 @@ import (
 	"github.com/onceline/onceline/conformance/target"
 )
 
-// unhurried creates the probe's entity with a relaxed lease, and opens a publisher.
-func unhurried(ctx context.Context, b *bench.Bench) (broker.Publisher, error) {
+// setupRelaxedPublisher creates the probe's entity with a relaxed lease, and opens a publisher.
+func setupRelaxedPublisher(ctx context.Context, b *bench.Bench) (broker.Publisher, error) {
 	c, err := b.Ensure(ctx, b.RelaxLease)
 	if err != nil {
 		return nil, err
@@ -29,7 +29,7 @@ var zombieProbe = bench.Probe{
 		Question: "Without a dedup store, how often is an effect applied if the consumer is frozen past its lease and then continues?",
 		Answers:  bench.Answers(boundary.Lost, boundary.Twice, boundary.Once),
 		Meaning:  "By the time the broker refuses the late ack, the effect is applied. Only the effect's own store can prevent the duplicate.",
-	}}, guardedClaims(zombied)...),
+	}}, storeClaimDefinitions(zombied)...),
 }
 
 // probeZombie looks for an effect that is applied twice because a consumer pauses beyond
@@ -42,7 +42,7 @@ var zombieProbe = bench.Probe{
 // With a store, the zombie is frozen at the step target.Claimed, after it has reserved the
 // message.
 func probeZombie(ctx context.Context, b *bench.Bench) error {
-	pub, err := unhurried(ctx, b)
+	pub, err := setupRelaxedPublisher(ctx, b)
 	if err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func probeZombie(ctx context.Context, b *bench.Bench) error {
 	zombie.Freeze()
 	d, err := b.Overtake(ctx, next, b.RelaxedLease(), m.ID)
 	if errors.Is(err, bench.ErrNotOvertaken) {
-		return aloneWithIt(ctx, b, zombie, pub, next, m.ID)
+		return answerWithoutTakeover(ctx, b, zombie, pub, next, m.ID)
 	}
 	if err == nil {
 		err = b.ApplyEffect(ctx, &d, "the next consumer")
@@ -99,10 +99,10 @@ func probeZombie(ctx context.Context, b *bench.Bench) error {
 	return answerEffects(ctx, b, zombied, m.ID, fmt.Sprintf("the next consumer handled the message while the first was frozen, and then the first continued; its late ack is %s (%v)", o.State, o.Err))
 }
 
-// aloneWithIt finishes probeZombie if the zombie's message was not redelivered after its lease
-// or session. It first checks that the receiver next works, by passing a later message through
-// it.
-func aloneWithIt(ctx context.Context, b *bench.Bench, zombie bench.Consumer, pub broker.Publisher, next broker.Receiver, id string) error {
+// answerWithoutTakeover finishes probeZombie if the zombie's message was not redelivered after
+// its lease or session. It first checks that the receiver next works, by passing a later message
+// through it.
+func answerWithoutTakeover(ctx context.Context, b *bench.Bench, zombie bench.Consumer, pub broker.Publisher, next broker.Receiver, id string) error {
 	err := b.CheckAlive(ctx, pub, next)
 	zombie.Thaw()
 	if err != nil {
@@ -137,7 +137,7 @@ var effectCrashProbe = bench.Probe{
 		Question: "How often is an effect applied if the consumer is killed after the ack?",
 		Answers:  bench.Answers(boundary.Lost, boundary.Twice, boundary.Once),
 		Meaning:  "If the ack is lost with the connection, finished work is redelivered.",
-	}}, guardedClaims(crashBefore, crashAfter)...),
+	}}, storeClaimDefinitions(crashBefore, crashAfter)...),
 }
 
 // probeEffectCrash looks for an effect that is applied twice or never after a crash,
@@ -148,7 +148,7 @@ var effectCrashProbe = bench.Probe{
 // call record, in a transaction if the store uses one, but doesn't apply the effect. The process
 // is then killed. Another consumer handles the redeliveries, and the probe counts the effects.
 func probeEffectCrash(ctx context.Context, b *bench.Bench) error {
-	pub, err := unhurried(ctx, b)
+	pub, err := setupRelaxedPublisher(ctx, b)
 	if err != nil {
 		return err
 	}
@@ -170,7 +170,7 @@ func probeEffectCrash(ctx context.Context, b *bench.Bench) error {
 			m.Key = m.ID
 		}
 	}
-	outcome, err := crash(ctx, b, pub, first, acked, after, before)
+	outcome, err := runToCrashPoint(ctx, b, pub, first, acked, after, before)
 	if err != nil {
 		return err
 	}
@@ -179,7 +179,7 @@ func probeEffectCrash(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	missing, err := handleAgain(ctx, b, other, after.ID, before.ID)
+	missing, err := handleRedeliveries(ctx, b, other, after.ID, before.ID)
 	if err != nil {
 		return err
 	}
@@ -205,11 +205,11 @@ func probeEffectCrash(ctx context.Context, b *bench.Bench) error {
 	return answerStores(ctx, b, crashAfter, after.ID, "the first consumer was killed after the effect, and another handled the redelivery")
 }
 
-// crash brings consumer c into the state in which probeEffectCrash kills it. c acks the message
-// acked, stops after the effect of after, and stops before the effect of before. The result is
-// the outcome of the ack.
-func crash(ctx context.Context, b *bench.Bench, pub broker.Publisher, c bench.Consumer, acked, after, before broker.Message) (broker.Outcome, error) {
-	if err := bring(ctx, b, pub, c, acked, true, target.Applied); err != nil {
+// runToCrashPoint brings consumer c into the state in which probeEffectCrash kills it. c acks
+// the message acked, stops after the effect of after, and stops before the effect of before. The
+// result is the outcome of the ack.
+func runToCrashPoint(ctx context.Context, b *bench.Bench, pub broker.Publisher, c bench.Consumer, acked, after, before broker.Message) (broker.Outcome, error) {
+	if err := deliverAndRunToStep(ctx, b, pub, c, acked, true, target.Applied); err != nil {
 		return broker.Outcome{}, err
 	}
 	if err := c.Finish(ctx); err != nil {
@@ -222,15 +222,15 @@ func crash(ctx context.Context, b *bench.Bench, pub broker.Publisher, c bench.Co
 	if !o.State.OK() {
 		return o, fmt.Errorf("ack %q: %s: %w", acked.ID, o.State, o.Err)
 	}
-	if err := bring(ctx, b, pub, c, after, true, target.Applied); err != nil {
+	if err := deliverAndRunToStep(ctx, b, pub, c, after, true, target.Applied); err != nil {
 		return o, err
 	}
-	return o, bring(ctx, b, pub, c, before, false, target.Begun)
+	return o, deliverAndRunToStep(ctx, b, pub, c, before, false, target.Begun)
 }
 
-// bring publishes m, lets c receive it, and runs c's dedup stores up to step. If effect is true,
-// c also applies the effect without a store.
-func bring(ctx context.Context, b *bench.Bench, pub broker.Publisher, c bench.Consumer, m broker.Message, effect bool, step target.Step) error {
+// deliverAndRunToStep publishes m, lets c receive it, and runs c's dedup stores up to step. If
+// effect is true, c also applies the effect without a store.
+func deliverAndRunToStep(ctx context.Context, b *bench.Bench, pub broker.Publisher, c bench.Consumer, m broker.Message, effect bool, step target.Step) error {
 	if _, err := b.MustPublish(ctx, pub, m); err != nil {
 		return err
 	}
@@ -248,9 +248,9 @@ func bring(ctx context.Context, b *bench.Bench, pub broker.Publisher, c bench.Co
 	return c.Reach(ctx, step)
 }
 
-// handleAgain handles r's deliveries until each of ids has arrived, and returns the IDs
+// handleRedeliveries handles r's deliveries until each of ids has arrived, and returns the IDs
 // that never did.
-func handleAgain(ctx context.Context, b *bench.Bench, r broker.Receiver, ids ...string) (missing []string, err error) {
+func handleRedeliveries(ctx context.Context, b *bench.Bench, r broker.Receiver, ids ...string) (missing []string, err error) {
 	bound := max(b.RelaxedLease(), b.Target.Session)
 	patience := 4*bound + 3*b.Patience()
 	if b.Instance.Advance != nil {

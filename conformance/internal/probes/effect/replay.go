@@ -27,7 +27,7 @@ var replayProbe = bench.Probe{
 		Question: "Without a dedup store, how often is an effect applied if a log is read again from an earlier offset?",
 		Answers:  bench.Answers(boundary.Lost, boundary.Twice, boundary.Once),
 		Meaning:  "Resetting offsets repeats every effect since that offset.",
-	}}, guardedClaims(replayed, commitUnknown, rewound)...),
+	}}, storeClaimDefinitions(replayed, commitUnknown, rewound)...),
 }
 
 // probeReplay looks for an effect that is applied twice in three scenarios:
@@ -55,7 +55,7 @@ func probeReplay(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	if err := loseAnswers(ctx, b, &u, "the consumer"); err != nil {
+	if err := applyWithLostResponses(ctx, b, &u, "the consumer"); err != nil {
 		return err
 	}
 	if err := b.MustNack(ctx, e.Rcv, &u); err != nil {

@@ -47,9 +47,9 @@ func openStores(ctx context.Context, b *bench.Bench, own bool, scenarios ...stri
 	return nil
 }
 
-// loseAnswers is like Bench.ApplyEffect, but each store's response is lost. It returns an error
-// unless the effect was applied anyway.
-func loseAnswers(ctx context.Context, b *bench.Bench, d *broker.Delivery, who string) error {
+// applyWithLostResponses is like Bench.ApplyEffect, but each store's response is lost. It
+// returns an error unless the effect was applied anyway.
+func applyWithLostResponses(ctx context.Context, b *bench.Bench, d *broker.Delivery, who string) error {
 	b.Effect(d.ID, who+", which gets no response")
 	for _, s := range b.Stores {
 		lost := s.Guard.LoseAnswer()
@@ -61,9 +61,9 @@ func loseAnswers(ctx context.Context, b *bench.Bench, d *broker.Delivery, who st
 		if !lost() {
 			return fmt.Errorf("%s: Guard.LoseAnswer was called, but the store lost no response", s.Label())
 		}
-		n, counted := s.Guard.Effects(ctx, d.ID)
-		if counted != nil {
-			return counted
+		n, countErr := s.Guard.Effects(ctx, d.ID)
+		if countErr != nil {
+			return countErr
 		}
 		b.History.Add(report.Store, s.Kind, d.ID, "%s: the response is lost and the effect is %s; the result for %s: %s", s.Name, bench.Applied(n), who, worker.Verdict(err))
 		if n == 0 {
@@ -85,11 +85,11 @@ func answerEffects(ctx context.Context, b *bench.Bench, scenario, id, what strin
 // message id in each store. If stores of one kind give different answers, it records one that
 // differs from the declaration.
 func answerStores(ctx context.Context, b *bench.Bench, scenario, id, what string) error {
-	type said struct {
+	type storeFinding struct {
 		bench.Finding
 		by []string
 	}
-	all := map[boundary.Claim]*said{}
+	all := map[boundary.Claim]*storeFinding{}
 	for i := range b.Stores {
 		s := &b.Stores[i]
 		if !hasClaim(s.Kind, scenario) {
@@ -103,7 +103,7 @@ func answerStores(ctx context.Context, b *bench.Bench, scenario, id, what string
 		b.History.Add(report.Store, s.Kind, id, "%s: %s", s.Name, bench.Applied(n))
 		of := all[claim]
 		if of == nil {
-			of = &said{Finding: bench.Finding{Observed: bench.AnswerForCount(n)}}
+			of = &storeFinding{Finding: bench.Finding{Observed: bench.AnswerForCount(n)}}
 			all[claim] = of
 		}
 		if bench.AnswerForCount(n) != b.Target.Boundary.Entries[claim].Declared {

@@ -185,7 +185,7 @@ func TestAnAnswerThatWasNotLost(t *testing.T) {
 			if err := openStores(t.Context(), b, false, commitUnknown); err != nil {
 				t.Fatal(err)
 			}
-			err := loseAnswers(t.Context(), b, &broker.Delivery{Message: broker.Message{ID: "m"}}, "the consumer")
+			err := applyWithLostResponses(t.Context(), b, &broker.Delivery{Message: broker.Message{ID: "m"}}, "the consumer")
 			if (err == nil) != want {
 				t.Errorf("lost at %d, asked %d times: %v", lostAt, store.asked, err)
 			}

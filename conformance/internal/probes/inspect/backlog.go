@@ -14,7 +14,7 @@ import (
 )
 
 var backlogProbe = bench.Probe{
-	Name: "backlog", Run: answering[driver.BacklogConn](boundary.InspectBacklog, probeBacklog),
+	Name: "backlog", Run: asProbe[driver.BacklogConn](boundary.InspectBacklog, probeBacklog),
 	Claims: []bench.Claim{{
 		ID: boundary.InspectBacklog, Hop: 2,
 		Question: "Does a group's backlog count its unsettled messages, and fall to zero once all are acked?",

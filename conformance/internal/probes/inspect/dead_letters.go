@@ -17,7 +17,7 @@ import (
 )
 
 var listProbe = bench.Probe{
-	Name: "dead-letter-list", Run: answering[driver.ScanningConn](boundary.InspectDeadLetterList, probeList),
+	Name: "dead-letter-list", Run: asProbe[driver.ScanningConn](boundary.InspectDeadLetterList, probeList),
 	Claims: []bench.Claim{{
 		ID: boundary.InspectDeadLetterList, Hop: 2,
 		Question: "Can dead letters be listed again and again without removing them or using up their deliveries?",
@@ -69,7 +69,7 @@ func probeList(ctx context.Context, b *bench.Bench) error {
 }
 
 var removeProbe = bench.Probe{
-	Name: "dead-letter-remove", Run: answering[driver.ScanningConn](boundary.InspectDeadLetterRemove, probeRemove),
+	Name: "dead-letter-remove", Run: asProbe[driver.ScanningConn](boundary.InspectDeadLetterRemove, probeRemove),
 	Claims: []bench.Claim{{
 		ID: boundary.InspectDeadLetterRemove, Hop: 2,
 		Question: "Can one dead letter be redriven and another deleted, without affecting the others?",

@@ -34,10 +34,10 @@ func anomalyf(a boundary.Answer, format string, args ...any) error {
 	return &anomaly{a, fmt.Sprintf(format, args...)}
 }
 
-// answering wraps an experiment as a probe's Run function. The experiment tests the optional
+// asProbe wraps an experiment as a probe's Run function. The experiment tests the optional
 // driver interface D. If it returns an anomaly or ErrUnsupported, the wrapper records the
 // matching answer. If it returns nil, it must have answered the claim itself.
-func answering[D driver.Conn](claim boundary.Claim, experiment func(context.Context, *bench.Bench) error) func(context.Context, *bench.Bench) error {
+func asProbe[D driver.Conn](claim boundary.Claim, experiment func(context.Context, *bench.Bench) error) func(context.Context, *bench.Bench) error {
 	return func(ctx context.Context, b *bench.Bench) error {
 		err := experiment(ctx, b)
 		a, isAnomaly := errors.AsType[*anomaly](err)
@@ -84,7 +84,7 @@ func eventually(ctx context.Context, b *bench.Bench, check func() error) error {
 	for pause, waited := 20*time.Millisecond, time.Duration(0); ; pause *= 2 {
 		err := check()
 		_, isAnomaly := errors.AsType[*anomaly](err)
-		if waited >= limit || !isAnomaly && !temporary(err) {
+		if waited >= limit || !isAnomaly && !isTemporary(err) {
 			return err
 		}
 		pause = min(pause, limit-waited)
@@ -95,10 +95,10 @@ func eventually(ctx context.Context, b *bench.Bench, check func() error) error {
 	}
 }
 
-// temporary reports whether a retry after err may succeed. A broker can take a moment to notice
+// isTemporary reports whether a retry after err may succeed. A broker can take a moment to notice
 // that a receiver has closed. Until then, a scan returns ErrIncomplete and a replay returns
 // ErrConflict.
-func temporary(err error) bool {
+func isTemporary(err error) bool {
 	return errors.Is(err, broker.ErrIncomplete) || errors.Is(err, broker.ErrConflict) ||
 		errors.Is(err, broker.ErrUnavailable) || errors.Is(err, broker.ErrBusy)
 }

@@ -13,7 +13,7 @@ import (
 )
 
 var replayProbe = bench.Probe{
-	Name: "replay-since", Run: answering[driver.ReplayingConn](boundary.InspectReplay, probeReplay),
+	Name: "replay-since", Run: asProbe[driver.ReplayingConn](boundary.InspectReplay, probeReplay),
 	Claims: []bench.Claim{{
 		ID: boundary.InspectReplay, Hop: 2,
 		Question: "Can a group replay its messages from a given time, without skipping an unsettled message?",

@@ -13,9 +13,10 @@ import (
 // smallLimit is the body size limit that probes request, in bytes.
 const smallLimit = 4096
 
-// limited is like Bench.Setup, but requests a body size limit of smallLimit. If the broker
-// doesn't support that, its own limit applies. It returns the limit, or 0 if that is unknown.
-func limited(ctx context.Context, b *bench.Bench) (bench.Endpoints, int, error) {
+// setupWithBodyLimit is like Bench.Setup, but requests a body size limit of smallLimit. If the
+// broker doesn't support that, its own limit applies. It returns the limit, or 0 if that is
+// unknown.
+func setupWithBodyLimit(ctx context.Context, b *bench.Bench) (bench.Endpoints, int, error) {
 	e, err := b.Setup(ctx, func(w *broker.Entity) { w.MaxBody = smallLimit })
 	if !errors.Is(err, broker.ErrUnsupported) {
 		return e, smallLimit, err
@@ -48,7 +49,7 @@ var batchProbe = bench.Probe{
 // It bypasses package driver's size check, publishes a batch with one oversized body in the
 // middle, and compares the receipts with the deliveries.
 func probeBatch(ctx context.Context, b *bench.Bench) error {
-	e, limit, err := limited(ctx, b)
+	e, limit, err := setupWithBodyLimit(ctx, b)
 	if err != nil {
 		return err
 	}

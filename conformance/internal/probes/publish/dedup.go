@@ -67,7 +67,7 @@ func probeVerdict(ctx context.Context, b *bench.Bench) error {
 	case again.Verdict.OK() && copies[first.ID] == 1:
 		b.Answer(boundary.PublishDedupVerdict, boundary.Accepted, "the retry was not stored, but its receipt is %s, like that of a new message", again.Verdict)
 	case again.Verdict.OK():
-		b.Answer(boundary.PublishDedupVerdict, boundary.StoredAgain, "the retry's receipt is %s; stored: %s", again.Verdict, bench.Amount(copies[first.ID], "copy", "copies"))
+		b.Answer(boundary.PublishDedupVerdict, boundary.StoredAgain, "the retry's receipt is %s; stored: %s", again.Verdict, bench.FormatCount(copies[first.ID], "copy", "copies"))
 	default:
 		return fmt.Errorf("retry of %q: %s: %w", first.ID, again.Verdict, again.Err)
 	}
@@ -137,7 +137,7 @@ func probeScope(ctx context.Context, b *bench.Bench) error {
 	}
 	switch {
 	case copies[same.ID] > 1:
-		b.Answer(boundary.PublishDedupScope, boundary.None, "the same ID with the same key is stored %s", bench.Often(copies[same.ID]))
+		b.Answer(boundary.PublishDedupScope, boundary.None, "the same ID with the same key is stored %s", bench.FormatTimes(copies[same.ID]))
 	case copies[otherKey.ID] > 1:
 		b.Answer(boundary.PublishDedupScope, boundary.Key, "the same ID with another key is stored again")
 	case sibling == "":

@@ -12,11 +12,11 @@ import (
 	"github.com/onceline/onceline/conformance/report"
 )
 
-// These are waits of probeReplicated, in multiples of Bench.Patience. elections is how long the
-// other nodes get to take over from the killed one. NATS, whose patience is one second, has
-// needed 16 s (NATS-F-46). recovery is how long to wait for missing messages once the node is
-// back and has caught up.
-const elections, recovery = 25, 10
+// These are waits of probeReplicated, in multiples of Bench.Patience. electionPatience is how
+// long the other nodes get to take over from the killed one. NATS, whose patience is one second,
+// has needed 16 s (NATS-F-46). recoveryPatience is how long to wait for missing messages once
+// the node is back and has caught up.
+const electionPatience, recoveryPatience = 25, 10
 
 var replicatedProbe = bench.Probe{
 	Name: "replicated", Needs: bench.NeedLeader, Run: probeReplicated,
@@ -61,10 +61,10 @@ func probeReplicated(ctx context.Context, b *bench.Bench) error {
 	for i := range ms {
 		left[ms[i].ID] = true
 	}
-	within := elections * b.Patience()
+	within := electionPatience * b.Patience()
 	after, down := drainWithin(ctx, b, e, left, within)
 	if len(left) == 0 {
-		b.Answer(boundary.PublishAckReplicated, boundary.Kept, "all %s arrived while the node that had confirmed them was down", bench.Amount(len(ms), "message", "messages"))
+		b.Answer(boundary.PublishAckReplicated, boundary.Kept, "all %s arrived while the node that had confirmed them was down", bench.FormatCount(len(ms), "message", "messages"))
 		return nil
 	}
 	missing := len(left)
@@ -72,13 +72,13 @@ func probeReplicated(ctx context.Context, b *bench.Bench) error {
 	if err := again(); err != nil {
 		return err
 	}
-	if _, err := drainWithin(ctx, b, after, left, recovery*b.Patience()); err != nil {
+	if _, err := drainWithin(ctx, b, after, left, recoveryPatience*b.Patience()); err != nil {
 		return err
 	}
 	if len(left) > 0 {
-		b.Answer(boundary.PublishAckReplicated, boundary.Lost, "%d of %s with a successful receipt were lost with the node", len(left), bench.Amount(len(ms), "message", "messages"))
+		b.Answer(boundary.PublishAckReplicated, boundary.Lost, "%d of %s with a successful receipt were lost with the node", len(left), bench.FormatCount(len(ms), "message", "messages"))
 	} else {
-		b.Answer(boundary.PublishAckReplicated, boundary.OneNode, "%d of %s arrived only when the node was back", missing, bench.Amount(len(ms), "message", "messages"))
+		b.Answer(boundary.PublishAckReplicated, boundary.OneNode, "%d of %s arrived only when the node was back", missing, bench.FormatCount(len(ms), "message", "messages"))
 	}
 	return nil
 }
@@ -111,8 +111,8 @@ func drainWithin(ctx context.Context, b *bench.Bench, old bench.Endpoints, left 
 	return e, nil
 }
 
-var documentedProbe = bench.Probe{
-	Name: "documented", Run: probeDocumented,
+var regionProbe = bench.Probe{
+	Name: "documented", Run: probeRegion,
 	Claims: []bench.Claim{{
 		ID: boundary.PublishRegion, Hop: 1,
 		Question: "Does the broker detect the same ID sent from two regions?",
@@ -121,9 +121,9 @@ var documentedProbe = bench.Probe{
 	}},
 }
 
-// probeDocumented marks publish.region as not verifiable. It runs no experiment, because no
+// probeRegion marks publish.region as not verifiable. It runs no experiment, because no
 // target has two regions.
-func probeDocumented(_ context.Context, b *bench.Bench) error {
+func probeRegion(_ context.Context, b *bench.Bench) error {
 	b.NotVerifiable(boundary.PublishRegion, "the target has only one region; the declared answer comes from the vendor's documentation")
 	return nil
 }
@@ -190,9 +190,9 @@ func probeDurable(ctx context.Context, b *bench.Bench) error {
 		}
 	}
 	if missing > 0 {
-		b.Answer(boundary.PublishAckDurable, boundary.Lost, "%d of %s with a successful receipt are lost (%s)", missing, bench.Amount(len(ms), "message", "messages"), q)
+		b.Answer(boundary.PublishAckDurable, boundary.Lost, "%d of %s with a successful receipt are lost (%s)", missing, bench.FormatCount(len(ms), "message", "messages"), q)
 	} else {
-		b.Answer(boundary.PublishAckDurable, boundary.Kept, "all %s with a successful receipt survived (%s)", bench.Amount(len(ms), "message", "messages"), q)
+		b.Answer(boundary.PublishAckDurable, boundary.Kept, "all %s with a successful receipt survived (%s)", bench.FormatCount(len(ms), "message", "messages"), q)
 	}
 	return nil
 }

@@ -60,19 +60,19 @@ func probePublishOrder(ctx context.Context, b *bench.Bench) error {
 	if i.Hits() == 0 {
 		return errors.New("the fault that should drop a publish request matched no request")
 	}
-	if err := takeAll(ctx, b, e.Rcv, want); err != nil {
+	if err := ackUntilAllArrive(ctx, b, e.Rcv, want); err != nil {
 		return err
 	}
 	if late := bench.CheckOrder(b.History.Events(), want, true); len(late) > 0 {
 		b.Answer(boundary.PublishOrderKey, boundary.UntilFailure, "a request was lost and retried, and these messages were overtaken: %v", late)
 	} else {
-		b.Answer(boundary.PublishOrderKey, boundary.OverFailure, "a request was lost and retried, and all %s arrived in order", bench.Amount(len(ms), "message", "messages"))
+		b.Answer(boundary.PublishOrderKey, boundary.OverFailure, "a request was lost and retried, and all %s arrived in order", bench.FormatCount(len(ms), "message", "messages"))
 	}
 	return nil
 }
 
-// takeAll receives and acks until each of the messages has arrived.
-func takeAll(ctx context.Context, b *bench.Bench, r broker.Receiver, want []string) error {
+// ackUntilAllArrive receives and acks until each of the messages has arrived.
+func ackUntilAllArrive(ctx context.Context, b *bench.Bench, r broker.Receiver, want []string) error {
 	left := make(map[string]bool, len(want))
 	for _, id := range want {
 		left[id] = true
@@ -80,7 +80,7 @@ func takeAll(ctx context.Context, b *bench.Bench, r broker.Receiver, want []stri
 	for len(left) > 0 {
 		d, err := b.MustReceive(ctx, r)
 		if err != nil {
-			return fmt.Errorf("%s with a successful receipt never arrived: %w", bench.Amount(len(left), "message", "messages"), err)
+			return fmt.Errorf("%s with a successful receipt never arrived: %w", bench.FormatCount(len(left), "message", "messages"), err)
 		}
 		if err := b.MustAck(ctx, r, &d); err != nil {
 			return err
@@ -110,11 +110,11 @@ func probePublishCancel(ctx context.Context, b *bench.Bench) error {
 		return err
 	}
 	applied, never := b.Message(), b.Message()
-	first, quick, err := givenUp(ctx, b, applied, target.LoseResponse)
+	first, quick, err := publishAndCancel(ctx, b, applied, target.LoseResponse)
 	if err != nil {
 		return err
 	}
-	second, alsoQuick, err := givenUp(ctx, b, never, target.LoseRequest)
+	second, alsoQuick, err := publishAndCancel(ctx, b, never, target.LoseRequest)
 	if err != nil {
 		return err
 	}
@@ -125,7 +125,7 @@ func probePublishCancel(ctx context.Context, b *bench.Bench) error {
 	if copies[applied.ID] == 0 {
 		return fmt.Errorf("the broker applied the publish of %q, but the message never arrived", applied.ID)
 	}
-	b.Note("the request that was lost left %s", bench.Amount(copies[never.ID], "copy", "copies"))
+	b.Note("the request that was lost left %s", bench.FormatCount(copies[never.ID], "copy", "copies"))
 	switch {
 	case second.Verdict.OK() && copies[never.ID] == 0, first.Verdict.OK():
 		b.Answer(boundary.PublishCancel, boundary.ClaimedStored, "no response arrived, but the receipts are %s (applied request) and %s (lost request)", first.Verdict, second.Verdict)
@@ -139,10 +139,10 @@ func probePublishCancel(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// givenUp publishes m under a fault, and cancels the call once the fault has matched. quick
-// reports whether Publish then returned promptly. It opens a new connection, because the dropped
-// request or response may leave that connection blocked.
-func givenUp(ctx context.Context, b *bench.Bench, m broker.Message, kind target.FaultKind) (r broker.Receipt, quick bool, err error) {
+// publishAndCancel publishes m under a fault, and cancels the call once the fault has matched.
+// quick reports whether Publish then returned promptly. It opens a new connection, because the
+// dropped request or response may leave that connection blocked.
+func publishAndCancel(ctx context.Context, b *bench.Bench, m broker.Message, kind target.FaultKind) (r broker.Receipt, quick bool, err error) {
 	p, err := b.NewPublisher(ctx)
 	if err != nil {
 		return r, false, err
@@ -171,9 +171,9 @@ func givenUp(ctx context.Context, b *bench.Bench, m broker.Message, kind target.
 	return r, time.Since(since) < bench.AnswerWithin/2, nil
 }
 
-// horizon is how long probeRetryHorizon waits before its retry, as a multiple of the dedup
+// retryAgeFactor is how long probeRetryHorizon waits before its retry, as a multiple of the dedup
 // window.
-const horizon = 1.25
+const retryAgeFactor = 1.25
 
 var retryHorizonProbe = bench.Probe{
 	Name: "retry-horizon", Run: probeRetryHorizon,
@@ -207,7 +207,7 @@ func probeRetryHorizon(ctx context.Context, b *bench.Bench) error {
 	window := guard.Limits().Window
 	switch {
 	case window == 0:
-		return unguarded(ctx, b, e, guard)
+		return checkRetryWithoutDedup(ctx, b, e, guard)
 	case b.Target.Window == 0:
 		b.NotVerifiable(boundary.PublishRetryHorizon, "the window, %s, can't be made short enough to wait for", window)
 		return nil
@@ -219,7 +219,7 @@ func probeRetryHorizon(ctx context.Context, b *bench.Bench) error {
 	if _, err := b.MustPublish(ctx, e.Pub, plain...); err != nil {
 		return err
 	}
-	if err := b.Wait(ctx, time.Duration(horizon*float64(b.Target.Window))); err != nil {
+	if err := b.Wait(ctx, time.Duration(retryAgeFactor*float64(b.Target.Window))); err != nil {
 		return err
 	}
 	r := b.Publish(ctx, guard, guarded...)[0]
@@ -230,10 +230,10 @@ func probeRetryHorizon(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	b.Note("without broker.Retry the same retry left %s", bench.Amount(copies[plain[0].ID], "copy", "copies"))
+	b.Note("without broker.Retry the same retry left %s", bench.FormatCount(copies[plain[0].ID], "copy", "copies"))
 	switch n := copies[guarded[0].ID]; {
 	case n > 1:
-		b.Answer(boundary.PublishRetryHorizon, boundary.StoredAgain, "%s; broker.Retry assumed a window of %s, and the receipt is %s", bench.Amount(n, "copy", "copies"), window, r.Verdict)
+		b.Answer(boundary.PublishRetryHorizon, boundary.StoredAgain, "%s; broker.Retry assumed a window of %s, and the receipt is %s", bench.FormatCount(n, "copy", "copies"), window, r.Verdict)
 	case errors.Is(r.Err, broker.ErrWindowExceeded) && r.Verdict == broker.Unknown:
 		b.Answer(boundary.PublishRetryHorizon, boundary.WindowExceeded, "one copy; %v", r.Err)
 	default:
@@ -242,10 +242,10 @@ func probeRetryHorizon(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// unguarded answers probeRetryHorizon's claim for a broker that doesn't deduplicate. guard is
-// the publisher that broker.Retry wraps. It must have its own connection, which may stay blocked
-// waiting for the lost response.
-func unguarded(ctx context.Context, b *bench.Bench, e bench.Endpoints, guard broker.Publisher) error {
+// checkRetryWithoutDedup answers probeRetryHorizon's claim for a broker that doesn't
+// deduplicate. guard is the publisher that broker.Retry wraps. It must have its own connection,
+// which may stay blocked waiting for the lost response.
+func checkRetryWithoutDedup(ctx context.Context, b *bench.Bench, e bench.Endpoints, guard broker.Publisher) error {
 	if b.Instance.Inject == nil {
 		b.Skip(bench.NoFaults(b.Instance), boundary.PublishRetryHorizon)
 		return nil
@@ -266,11 +266,11 @@ func unguarded(ctx context.Context, b *bench.Bench, e bench.Endpoints, guard bro
 	}
 	switch {
 	case n > 1:
-		b.Answer(boundary.PublishRetryHorizon, boundary.StoredAgain, "the response was lost, and broker.Retry resent the message; stored: %s", bench.Amount(n, "copy", "copies"))
+		b.Answer(boundary.PublishRetryHorizon, boundary.StoredAgain, "the response was lost, and broker.Retry resent the message; stored: %s", bench.FormatCount(n, "copy", "copies"))
 	case r.Verdict == broker.Unknown && n == 1:
 		b.Answer(boundary.PublishRetryHorizon, boundary.NotRetried, "the broker remembers no IDs, so broker.Retry did not resend after the lost response: %v", r.Err)
 	default:
-		return fmt.Errorf("unexpected result after a lost response: the broker stored %s, and the receipt is %s: %w", bench.Amount(n, "copy", "copies"), r.Verdict, r.Err)
+		return fmt.Errorf("unexpected result after a lost response: the broker stored %s, and the receipt is %s: %w", bench.FormatCount(n, "copy", "copies"), r.Verdict, r.Err)
 	}
 	return nil
 }

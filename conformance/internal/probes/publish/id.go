@@ -106,35 +106,35 @@ func probeIDs(ctx context.Context, b *bench.Bench) error {
 	look := b.Messages(4)
 	for i, value := range []string{"", look[0].ID, "the same", "the same"} {
 		if value != "" {
-			look[i].Headers = lookalike(value)
+			look[i].Headers = lookalikeHeaders(value)
 		}
 	}
 	look0, look1 := send(look, 1)
 
-	came := make([]arrival, len(ms))
+	arrivals := make([]arrival, len(ms))
 	err = b.Drain(ctx, e.Pub, e.Rcv, func(d *broker.Delivery) {
 		i := slices.IndexFunc(ms, func(m broker.Message) bool { return string(m.Body) == string(d.Body) })
 		if i < 0 {
 			return
 		}
-		came[i].copies++
-		came[i].headers = slices.Clone(d.Headers)
+		arrivals[i].copies++
+		arrivals[i].headers = slices.Clone(d.Headers)
 		if d.ID != ms[i].ID {
-			came[i].id = d.ID
+			arrivals[i].id = d.ID
 		}
 	}, func() bool {
-		return !slices.ContainsFunc(came, func(a arrival) bool { return a.copies == 0 })
+		return !slices.ContainsFunc(arrivals, func(a arrival) bool { return a.copies == 0 })
 	})
 	if err != nil {
 		return err
 	}
-	answerIDs(b, boundary.PublishIDLength, ms, came, refused, long0, long1)
-	answerIDs(b, boundary.PublishIDCharset, ms, came, refused, odd0, odd1)
-	answerLookalike(b, ms, came, refused, look0, look1)
+	answerIDs(b, boundary.PublishIDLength, ms, arrivals, refused, long0, long1)
+	answerIDs(b, boundary.PublishIDCharset, ms, arrivals, refused, odd0, odd1)
+	answerLookalike(b, ms, arrivals, refused, look0, look1)
 	return nil
 }
 
-func lookalike(value string) broker.Headers {
+func lookalikeHeaders(value string) broker.Headers {
 	hs := make(broker.Headers, len(lookalikes))
 	for i, name := range lookalikes {
 		hs[i] = broker.Header{Key: name, Value: value}
@@ -142,8 +142,8 @@ func lookalike(value string) broker.Headers {
 	return hs
 }
 
-// brief quotes an ID for the report, and shortens a long one.
-func brief(id string) string {
+// quoteID quotes an ID for the report, and shortens a long one.
+func quoteID(id string) string {
 	if len(id) > 40 {
 		return fmt.Sprintf("%q… of %d bytes", id[:32], len(id))
 	}
@@ -151,7 +151,7 @@ func brief(id string) string {
 }
 
 // answerIDs answers the claim with the worst result among ms[from:to].
-func answerIDs(b *bench.Bench, claim boundary.Claim, ms []broker.Message, came []arrival, refused map[int]error, from, to int) {
+func answerIDs(b *bench.Bench, claim boundary.Claim, ms []broker.Message, arrivals []arrival, refused map[int]error, from, to int) {
 	worst := len(idAnswers)
 	note := func(a boundary.Answer, format string, args ...any) {
 		if rank := slices.Index(idAnswers, a); rank < worst {
@@ -162,13 +162,13 @@ func answerIDs(b *bench.Bench, claim boundary.Claim, ms []broker.Message, came [
 	for i := from; i < to; i++ {
 		switch err, no := refused[i]; {
 		case no:
-			note(boundary.Refused, "the ID %s: %v", brief(ms[i].ID), err)
-		case came[i].copies == 0:
-			note(boundary.TakenForAnother, "the message with the ID %s has a successful receipt but is missing", brief(ms[i].ID))
-		case came[i].id != "":
-			note(boundary.Mangled, "the ID %s is delivered as %s", brief(ms[i].ID), brief(came[i].id))
-		case came[i].copies > 1:
-			note(boundary.KeptNotDeduped, "all %d IDs arrived intact; when sent again, %s is stored %s", to-from, brief(ms[i].ID), bench.Often(came[i].copies))
+			note(boundary.Refused, "the ID %s: %v", quoteID(ms[i].ID), err)
+		case arrivals[i].copies == 0:
+			note(boundary.TakenForAnother, "the message with the ID %s has a successful receipt but is missing", quoteID(ms[i].ID))
+		case arrivals[i].id != "":
+			note(boundary.Mangled, "the ID %s is delivered as %s", quoteID(ms[i].ID), quoteID(arrivals[i].id))
+		case arrivals[i].copies > 1:
+			note(boundary.KeptNotDeduped, "all %d IDs arrived intact; when sent again, %s is stored %s", to-from, quoteID(ms[i].ID), bench.FormatTimes(arrivals[i].copies))
 		default:
 			note(boundary.KeptAndDeduped, "all %d IDs arrived intact, and each is stored once although it was sent twice", to-from)
 		}
@@ -176,18 +176,18 @@ func answerIDs(b *bench.Bench, claim boundary.Claim, ms []broker.Message, came [
 }
 
 // answerLookalike answers the claim about lookalike headers from ms[from:to].
-func answerLookalike(b *bench.Bench, ms []broker.Message, came []arrival, refused map[int]error, from, to int) {
+func answerLookalike(b *bench.Bench, ms []broker.Message, arrivals []arrival, refused map[int]error, from, to int) {
 	const id = boundary.PublishDedupLookalikeHeader
 	for i := from; i < to; i++ {
 		switch err, no := refused[i]; {
 		case no:
 			b.Answer(id, boundary.Refused, "a message with headers named %q is refused: %v", lookalikes, err)
-		case came[i].copies == 0:
+		case arrivals[i].copies == 0:
 			b.Answer(id, boundary.TakenForID, "%q, whose header says %q, has a successful receipt but is missing", ms[i].ID, firstValue(ms[i].Headers))
-		case came[i].id != "":
-			b.Answer(id, boundary.TakenForID, "%q, whose header says %q, is delivered as %q", ms[i].ID, firstValue(ms[i].Headers), came[i].id)
-		case !slices.Equal(came[i].headers, ms[i].Headers):
-			b.Answer(id, boundary.HeaderLost, "%q was sent with %q and arrived with %q", ms[i].ID, ms[i].Headers, came[i].headers)
+		case arrivals[i].id != "":
+			b.Answer(id, boundary.TakenForID, "%q, whose header says %q, is delivered as %q", ms[i].ID, firstValue(ms[i].Headers), arrivals[i].id)
+		case !slices.Equal(arrivals[i].headers, ms[i].Headers):
+			b.Answer(id, boundary.HeaderLost, "%q was sent with %q and arrived with %q", ms[i].ID, ms[i].Headers, arrivals[i].headers)
 		default:
 			continue
 		}

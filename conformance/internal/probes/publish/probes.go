@@ -13,7 +13,7 @@ var Probes = []bench.Probe{
 	batchProbe,
 	brokerRestartProbe,
 	concurrentProbe,
-	documentedProbe,
+	regionProbe,
 	durableProbe,
 	idsProbe,
 	lostRequestProbe,
@@ -33,7 +33,7 @@ var Probes = []bench.Probe{
 	unauthorizedProbe,
 	unroutableProbe,
 	verdictProbe,
-	waysProbe,
+	repeatedIDProbe,
 	windowAnchorProbe,
 	windowProbe,
 }

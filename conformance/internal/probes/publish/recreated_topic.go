@@ -13,9 +13,9 @@ import (
 	"github.com/onceline/onceline/internal/sleep"
 )
 
-// nameReserved is how long to wait before a deleted topic's name can be reused on any broker.
+// nameReuseDelay is how long to wait before a deleted topic's name can be reused on any broker.
 // SQS reserves it longest, for 60 s.
-const nameReserved = 61 * time.Second
+const nameReuseDelay = 61 * time.Second
 
 var recreatedTopicProbe = bench.Probe{
 	Name: "recreated-topic", Run: probeRecreatedTopic,
@@ -55,7 +55,7 @@ func probeRecreatedTopic(ctx context.Context, b *bench.Bench) error {
 	}
 	b.History.Add(report.Fault, "fault", "", "the topic is deleted")
 	if b.Instance.Advance != nil {
-		if err := b.Wait(ctx, nameReserved); err != nil {
+		if err := b.Wait(ctx, nameReuseDelay); err != nil {
 			return err
 		}
 	}

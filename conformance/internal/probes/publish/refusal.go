@@ -17,14 +17,14 @@ import (
 )
 
 const (
-	// strangerWithin is the timeout for a client with wrong credentials. RabbitMQ takes 3 s per
-	// node to refuse such a client (RMQ-F-120).
-	strangerWithin = 20 * time.Second
-	// unsentWithin is the timeout of an oversized publish. If the adapter sends that request at
+	// wrongCredentialsTimeout is the timeout for a client with wrong credentials. RabbitMQ takes
+	// 3 s per node to refuse such a client (RMQ-F-120).
+	wrongCredentialsTimeout = 20 * time.Second
+	// oversizeTimeout is the timeout of an oversized publish. If the adapter sends that request at
 	// all, the probe's fault drops it, and no response arrives.
-	unsentWithin = 2 * time.Second
-	// createWithin is how long to wait for a topic that a publish may have created.
-	createWithin = 200 * time.Millisecond
+	oversizeTimeout = 2 * time.Second
+	// autoCreateWait is how long to wait for a topic that a publish may have created.
+	autoCreateWait = 200 * time.Millisecond
 )
 
 var oversizeProbe = bench.Probe{
@@ -44,7 +44,7 @@ var oversizeProbe = bench.Probe{
 // fault's hit count shows whether the adapter sent anything. It then publishes that body in a
 // batch between two valid messages, and finally one more valid message.
 func probeOversize(ctx context.Context, b *bench.Bench) error {
-	e, limit, err := limited(ctx, b)
+	e, limit, err := setupWithBodyLimit(ctx, b)
 	if err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func probeOversize(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	try, cancel := context.WithTimeout(ctx, unsentWithin)
+	try, cancel := context.WithTimeout(ctx, oversizeTimeout)
 	first := b.Publish(try, e.Pub, alone)[0]
 	cancel()
 	net.Remove()
@@ -115,9 +115,9 @@ func probeMissingEntity(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	verdict, took, why := tryMissing(ctx, b, c)
-	if !verdict.OK() && sleep.For(ctx, createWithin) {
-		if again, _, _ := tryMissing(ctx, b, c); again.OK() {
+	verdict, took, why := publishToMissingTopic(ctx, b, c)
+	if !verdict.OK() && sleep.For(ctx, autoCreateWait) {
+		if again, _, _ := publishToMissingTopic(ctx, b, c); again.OK() {
 			b.Note("the second attempt was accepted")
 			verdict = again
 		}
@@ -129,16 +129,16 @@ func probeMissingEntity(ctx context.Context, b *bench.Bench) error {
 	case took >= bench.AnswerWithin:
 		b.Answer(boundary.PublishMissingEntity, boundary.Hangs, "no response within %s: %v", bench.AnswerWithin, why)
 	case verdict == broker.Refused && known:
-		b.Answer(boundary.PublishMissingEntity, boundary.Refused, "refused within %s: %v", bound(took), why)
+		b.Answer(boundary.PublishMissingEntity, boundary.Refused, "refused within %s: %v", roundDuration(took), why)
 	default:
 		b.Answer(boundary.PublishMissingEntity, boundary.RefusedOtherwise, "the publish is %s, but the error doesn't report a missing topic: %v", verdict, why)
 	}
 	return nil
 }
 
-// tryMissing opens a publisher for the probe's topic and publishes to it. A failure to
+// publishToMissingTopic opens a publisher for the probe's topic and publishes to it. A failure to
 // open counts as Refused.
-func tryMissing(ctx context.Context, b *bench.Bench, c broker.Conn) (v broker.Verdict, took time.Duration, why error) {
+func publishToMissingTopic(ctx context.Context, b *bench.Bench, c broker.Conn) (v broker.Verdict, took time.Duration, why error) {
 	ctx, cancel := context.WithTimeout(ctx, bench.AnswerWithin)
 	defer cancel()
 	start := time.Now()
@@ -151,8 +151,8 @@ func tryMissing(ctx context.Context, b *bench.Bench, c broker.Conn) (v broker.Ve
 	return r.Verdict, time.Since(start), r.Err
 }
 
-// bound rounds a duration to 10 ms for display, because only its magnitude matters.
-func bound(d time.Duration) time.Duration {
+// roundDuration rounds a duration to 10 ms for display, because only its magnitude matters.
+func roundDuration(d time.Duration) time.Duration {
 	return max(d.Round(10*time.Millisecond), 10*time.Millisecond)
 }
 
@@ -259,24 +259,24 @@ func probeUnauthorized(ctx context.Context, b *bench.Bench) (err error) {
 		return fmt.Errorf("publish with the right credentials: %w", err)
 	}
 	b.History.Add(report.Producer, "stranger", "", "another producer, with wrong credentials")
-	where, verdict, took, why := tryStranger(ctx, b, stranger)
+	where, verdict, took, why := publishWithWrongCredentials(ctx, b, stranger)
 	switch {
 	case verdict.OK():
 		b.Answer(boundary.PublishUnauthorized, boundary.LetIn, "%s: a message published with wrong credentials is %s", where, verdict)
-	case took >= strangerWithin:
-		b.Answer(boundary.PublishUnauthorized, boundary.Hangs, "%s: no response within %s: %v", where, strangerWithin, why)
+	case took >= wrongCredentialsTimeout:
+		b.Answer(boundary.PublishUnauthorized, boundary.Hangs, "%s: no response within %s: %v", where, wrongCredentialsTimeout, why)
 	case verdict == broker.Refused && errors.Is(why, broker.ErrUnauthorized):
-		b.Answer(boundary.PublishUnauthorized, boundary.Refused, "%s, within %s: %v", where, bound(took), why)
+		b.Answer(boundary.PublishUnauthorized, boundary.Refused, "%s, within %s: %v", where, roundDuration(took), why)
 	default:
 		b.Answer(boundary.PublishUnauthorized, boundary.RefusedOtherwise, "%s: %s, but the error is not ErrUnauthorized: %v", where, verdict, why)
 	}
 	return nil
 }
 
-// tryStranger connects, opens a publisher and publishes with wrong credentials. where
-// names the step at which it stopped.
-func tryStranger(ctx context.Context, b *bench.Bench, stranger *target.Instance) (where string, v broker.Verdict, took time.Duration, why error) {
-	ctx, cancel := context.WithTimeout(ctx, strangerWithin)
+// publishWithWrongCredentials connects, opens a publisher and publishes with wrong credentials.
+// where names the step at which it stopped.
+func publishWithWrongCredentials(ctx context.Context, b *bench.Bench, stranger *target.Instance) (where string, v broker.Verdict, took time.Duration, why error) {
+	ctx, cancel := context.WithTimeout(ctx, wrongCredentialsTimeout)
 	defer cancel()
 	start := time.Now()
 	c, err := stranger.Open(ctx)
@@ -317,7 +317,7 @@ func probeBackpressure(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	m, r, err := pushedBack(ctx, b, e)
+	m, r, err := publishUntilPushedBack(ctx, b, e)
 	if errors.Is(err, broker.ErrUnsupported) {
 		b.NotVerifiable(boundary.PublishBackpressure, "the target has no way to make its broker push back")
 		return nil
@@ -329,7 +329,7 @@ func probeBackpressure(ctx context.Context, b *bench.Bench) error {
 	if b.Instance.Fill == nil {
 		n, err = b.CountCopies(ctx, e, m)
 	} else {
-		n, err = cameOf(ctx, b, e.Rcv, m.ID)
+		n, err = countDeliveries(ctx, b, e.Rcv, m.ID)
 	}
 	if err != nil {
 		return err
@@ -340,7 +340,7 @@ func probeBackpressure(ctx context.Context, b *bench.Bench) error {
 	case r.Verdict.OK():
 		b.Answer(boundary.PublishBackpressure, boundary.Waits, "the client retried by itself: %s", r.Verdict)
 	case r.Verdict == broker.Unknown:
-		b.Answer(boundary.PublishBackpressure, boundary.StaysUnknown, "%v; stored %s", r.Err, bench.Often(n))
+		b.Answer(boundary.PublishBackpressure, boundary.StaysUnknown, "%v; stored %s", r.Err, bench.FormatTimes(n))
 	case n > 0:
 		b.Answer(boundary.PublishBackpressure, boundary.ClaimedRefused, "%v; but the message is stored", r.Err)
 	case errors.Is(r.Err, broker.ErrBusy):
@@ -351,9 +351,9 @@ func probeBackpressure(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// pushedBack publishes until the broker applies backpressure, and returns the affected
+// publishUntilPushedBack publishes until the broker applies backpressure, and returns the affected
 // message and its receipt.
-func pushedBack(ctx context.Context, b *bench.Bench, e bench.Endpoints) (m broker.Message, r broker.Receipt, err error) {
+func publishUntilPushedBack(ctx context.Context, b *bench.Bench, e bench.Endpoints) (m broker.Message, r broker.Receipt, err error) {
 	bounded, cancel := context.WithTimeout(ctx, bench.AnswerWithin)
 	defer cancel()
 	if b.Instance.Fill == nil {
@@ -375,22 +375,22 @@ func pushedBack(ctx context.Context, b *bench.Bench, e bench.Endpoints) (m broke
 	if err := b.Instance.Fill(ctx, e.Conn, b.Entity); err != nil {
 		return m, r, fmt.Errorf("fill the topic: %w", err)
 	}
-	for range fillWith {
+	for range maxFillMessages {
 		m = b.Message()
 		if r = b.Publish(bounded, e.Pub, m)[0]; !r.Verdict.OK() {
 			return m, r, nil
 		}
 	}
-	return m, r, fmt.Errorf("the topic accepted %s, but should have room for only one", bench.Amount(fillWith, "message", "messages"))
+	return m, r, fmt.Errorf("the topic accepted %s, but should have room for only one", bench.FormatCount(maxFillMessages, "message", "messages"))
 }
 
-// fillWith is the maximum number of messages to send to a topic that has room for one. More than
-// two may be needed, because a broker may enforce its limit slightly late.
-const fillWith = 100
+// maxFillMessages is the maximum number of messages to send to a topic that has room for one.
+// More than two may be needed, because a broker may enforce its limit slightly late.
+const maxFillMessages = 100
 
-// cameOf drains r and returns how often message id was delivered. Unlike Bench.Copies it
+// countDeliveries drains r and returns how often message id was delivered. Unlike Bench.Copies it
 // publishes no sentinel message, so it works on a full topic.
-func cameOf(ctx context.Context, b *bench.Bench, r broker.Receiver, id string) (n int, err error) {
+func countDeliveries(ctx context.Context, b *bench.Bench, r broker.Receiver, id string) (n int, err error) {
 	within := 2 * b.Patience()
 	for {
 		ds, err := b.Receive(ctx, r, 64, within)

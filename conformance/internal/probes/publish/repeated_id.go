@@ -14,13 +14,13 @@ import (
 	"github.com/onceline/onceline/internal/sleep"
 )
 
-// takenWithin is how long publishUntilAccepted retries.
-const takenWithin = 20 * time.Second
+// acceptTimeout is how long publishUntilAccepted retries.
+const acceptTimeout = 20 * time.Second
 
-// untilTaken publishes m until its receipt is successful. Like an application, it retries
+// publishUntilAccepted publishes m until its receipt is successful. Like an application, it retries
 // after Unknown, ErrUnavailable and ErrBusy.
-func untilTaken(ctx context.Context, b *bench.Bench, p broker.Publisher, m broker.Message) (broker.Receipt, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, takenWithin, fmt.Errorf("the publish was not accepted within %s", takenWithin))
+func publishUntilAccepted(ctx context.Context, b *bench.Bench, p broker.Publisher, m broker.Message) (broker.Receipt, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, acceptTimeout, fmt.Errorf("the publish was not accepted within %s", acceptTimeout))
 	defer cancel()
 	for {
 		r := b.Publish(ctx, p, m)[0]
@@ -34,8 +34,8 @@ func untilTaken(ctx context.Context, b *bench.Bench, p broker.Publisher, m broke
 	}
 }
 
-var waysProbe = bench.Probe{
-	Name: "ways", Run: probeWays,
+var repeatedIDProbe = bench.Probe{
+	Name: "ways", Run: probeRepeatedID,
 	Claims: []bench.Claim{{
 		ID: boundary.PublishDedupTwoProducers, Hop: 1,
 		Question: "If two running producers send the same ID one after the other, how often is it stored?",
@@ -54,11 +54,11 @@ var waysProbe = bench.Probe{
 	}},
 }
 
-// probeWays looks for three kinds of duplicate that a broker's deduplication can miss.
+// probeRepeatedID looks for three kinds of duplicate that a broker's deduplication can miss.
 //
 // It sends the same ID from two running producers in turn, twice in one batch, and with two
 // different ordering keys. If a message of the batch fails, it is retried.
-func probeWays(ctx context.Context, b *bench.Bench) error {
+func probeRepeatedID(ctx context.Context, b *bench.Bench) error {
 	e, err := b.Setup(ctx, nil)
 	if err != nil {
 		return err
@@ -82,7 +82,7 @@ func probeWays(ctx context.Context, b *bench.Bench) error {
 	rs := b.Publish(ctx, e.Pub, batch, batch)
 	for i := range rs {
 		if !rs[i].Verdict.OK() {
-			if _, err := untilTaken(ctx, b, e.Pub, batch); err != nil {
+			if _, err := publishUntilAccepted(ctx, b, e.Pub, batch); err != nil {
 				return err
 			}
 		}
@@ -100,9 +100,9 @@ func probeWays(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	b.Answer(boundary.PublishDedupTwoProducers, bench.AnswerForCount(copies[two.ID]), "stored %s, the second producer's receipt is %s", bench.Often(copies[two.ID]), other[0].Verdict)
-	b.Answer(boundary.PublishDedupWithinBatch, bench.AnswerForCount(copies[batch.ID]), "stored %s, the receipts are %s and %s", bench.Often(copies[batch.ID]), rs[0].Verdict, rs[1].Verdict)
-	b.Answer(boundary.PublishDedupOtherKey, bench.AnswerForCount(copies[key.ID]), "stored %s; the receipt of the copy with the other key is %s", bench.Often(copies[key.ID]), moved[0].Verdict)
+	b.Answer(boundary.PublishDedupTwoProducers, bench.AnswerForCount(copies[two.ID]), "stored %s, the second producer's receipt is %s", bench.FormatTimes(copies[two.ID]), other[0].Verdict)
+	b.Answer(boundary.PublishDedupWithinBatch, bench.AnswerForCount(copies[batch.ID]), "stored %s, the receipts are %s and %s", bench.FormatTimes(copies[batch.ID]), rs[0].Verdict, rs[1].Verdict)
+	b.Answer(boundary.PublishDedupOtherKey, bench.AnswerForCount(copies[key.ID]), "stored %s; the receipt of the copy with the other key is %s", bench.FormatTimes(copies[key.ID]), moved[0].Verdict)
 	return nil
 }
 
@@ -140,20 +140,20 @@ func probeOtherTopic(ctx context.Context, b *bench.Bench) error {
 		if _, err := b.MustPublish(ctx, p, m); err != nil {
 			return err
 		}
-	} else if n, err = elsewhere(ctx, b, m); err != nil {
+	} else if n, err = copiesOnSecondEntity(ctx, b, m); err != nil {
 		return err
 	}
 	first, err := b.CountCopies(ctx, e, m)
 	if err != nil {
 		return err
 	}
-	b.Answer(boundary.PublishDedupOtherTopic, bench.AnswerForCount(first+n), "the second topic is %s: %s arrived in total", kind, bench.Amount(first+n, "copy", "copies"))
+	b.Answer(boundary.PublishDedupOtherTopic, bench.AnswerForCount(first+n), "the second topic is %s: %s arrived in total", kind, bench.FormatCount(first+n, "copy", "copies"))
 	return nil
 }
 
-// elsewhere publishes m to a second entity, and returns how many copies that entity
+// copiesOnSecondEntity publishes m to a second entity, and returns how many copies that entity
 // delivers.
-func elsewhere(ctx context.Context, b *bench.Bench, m broker.Message) (int, error) {
+func copiesOnSecondEntity(ctx context.Context, b *bench.Bench, m broker.Message) (int, error) {
 	other := bench.EntityOf(b.Instance, b.Name+"b")
 	c, err := b.Ensure(ctx, func(w *broker.Entity) { w.Topic, w.Subscription = other.Topic, other.Subscription })
 	if err != nil {
@@ -196,38 +196,38 @@ func probeLostRequest(ctx context.Context, b *bench.Bench) error {
 		return err
 	}
 	// Publish once first, so that the fault doesn't match the publisher's setup requests.
-	before, m, behind := b.Message(), b.Message(), b.Message()
+	before, m, later := b.Message(), b.Message(), b.Message()
 	if _, err := b.MustPublish(ctx, e.Pub, before); err != nil {
 		return err
 	}
-	first, err := lostRequest(ctx, b, e.Pub, m)
+	first, err := publishDroppingRequest(ctx, b, e.Pub, m)
 	if err != nil {
 		return err
 	}
-	if _, err := untilTaken(ctx, b, e.Pub, behind); err != nil {
+	if _, err := publishUntilAccepted(ctx, b, e.Pub, later); err != nil {
 		return err
 	}
 	if !first.Verdict.OK() {
-		if _, err := untilTaken(ctx, b, e.Pub, m); err != nil {
+		if _, err := publishUntilAccepted(ctx, b, e.Pub, m); err != nil {
 			return err
 		}
 	}
-	copies, err := b.Copies(ctx, e.Pub, e.Rcv, before, m, behind)
+	copies, err := b.Copies(ctx, e.Pub, e.Rcv, before, m, later)
 	if err != nil {
 		return err
 	}
 	n := copies[m.ID]
-	if copies[behind.ID] == 0 {
+	if copies[later.ID] == 0 {
 		b.Answer(boundary.PublishDedupLostRequest, boundary.Lost, "the message sent after the lost one has a successful receipt but is missing")
 		return nil
 	}
-	b.Answer(boundary.PublishDedupLostRequest, bench.AnswerForCount(n), "the receipt of the lost request is %s; the message is stored %s", first.Verdict, bench.Often(n))
+	b.Answer(boundary.PublishDedupLostRequest, bench.AnswerForCount(n), "the receipt of the lost request is %s; the message is stored %s", first.Verdict, bench.FormatTimes(n))
 	return nil
 }
 
-// lostRequest publishes m, drops the request and cuts its connection. It returns the
+// publishDroppingRequest publishes m, drops the request and cuts its connection. It returns the
 // publisher's receipt.
-func lostRequest(ctx context.Context, b *bench.Bench, p broker.Publisher, m broker.Message) (broker.Receipt, error) {
+func publishDroppingRequest(ctx context.Context, b *bench.Bench, p broker.Publisher, m broker.Message) (broker.Receipt, error) {
 	if b.Instance.Inject == nil {
 		return b.LostInSilence(ctx, p, m)
 	}
@@ -304,8 +304,8 @@ func probeAfterPurge(ctx context.Context, b *bench.Bench) error {
 		return err
 	}
 	if copies[gone.ID] > 0 || copies[m.ID] > 1 {
-		return fmt.Errorf("the purge left messages behind: %s of %q, which wasn't sent again, and %d of %q", bench.Amount(copies[gone.ID], "copy", "copies"), gone.ID, copies[m.ID], m.ID)
+		return fmt.Errorf("the purge left messages behind: %s of %q, which wasn't sent again, and %d of %q", bench.FormatCount(copies[gone.ID], "copy", "copies"), gone.ID, copies[m.ID], m.ID)
 	}
-	b.Answer(id, bench.AnswerForCount(1+copies[m.ID]), "stored %s, the first one purged; the second receipt is %s", bench.Often(1+copies[m.ID]), again[0].Verdict)
+	b.Answer(id, bench.AnswerForCount(1+copies[m.ID]), "stored %s, the first one purged; the second receipt is %s", bench.FormatTimes(1+copies[m.ID]), again[0].Verdict)
 	return nil
 }

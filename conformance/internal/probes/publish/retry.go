@@ -14,9 +14,9 @@ import (
 	"github.com/onceline/onceline/conformance/target"
 )
 
-// lostAnswer publishes m and drops the response, so the broker stores the message without
-// the publisher knowing.
-func lostAnswer(ctx context.Context, b *bench.Bench, p broker.Publisher, m broker.Message, cut bool) error {
+// publishDroppingResponse publishes m and drops the response, so the broker stores the message
+// without the publisher knowing.
+func publishDroppingResponse(ctx context.Context, b *bench.Bench, p broker.Publisher, m broker.Message, cut bool) error {
 	i, err := b.Inject(target.Fault{Op: target.OnPublish, Kind: target.LoseResponse, Times: 1, Cut: cut})
 	if err != nil {
 		return err
@@ -63,7 +63,7 @@ func probeLostResponse(ctx context.Context, b *bench.Bench) error {
 		return err
 	}
 	m := b.Message()
-	if err := lostAnswer(ctx, b, e.Pub, m, b.Target.CutLost); err != nil {
+	if err := publishDroppingResponse(ctx, b, e.Pub, m, b.Target.CutLost); err != nil {
 		return err
 	}
 	if _, err := b.MustPublish(ctx, e.Pub, m); err != nil {
@@ -73,7 +73,7 @@ func probeLostResponse(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	b.Answer(boundary.PublishDedupLostResponse, bench.AnswerForCount(n), "stored %s after a retry by the same publisher", bench.Often(n))
+	b.Answer(boundary.PublishDedupLostResponse, bench.AnswerForCount(n), "stored %s after a retry by the same publisher", bench.FormatTimes(n))
 	return nil
 }
 
@@ -103,7 +103,7 @@ func probeNewProducer(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	if err := lostAnswer(ctx, b, p, m, true); err != nil {
+	if err := publishDroppingResponse(ctx, b, p, m, true); err != nil {
 		return err
 	}
 	end, cancel := context.WithTimeout(ctx, 5*time.Second)
@@ -119,7 +119,7 @@ func probeNewProducer(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	b.Answer(boundary.PublishDedupNewProducer, bench.AnswerForCount(n), "stored %s after a retry by a new producer", bench.Often(n))
+	b.Answer(boundary.PublishDedupNewProducer, bench.AnswerForCount(n), "stored %s after a retry by a new producer", bench.FormatTimes(n))
 	return nil
 }
 
@@ -162,7 +162,7 @@ func probeBrokerRestart(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	b.Answer(boundary.PublishDedupBrokerRestart, bench.AnswerForCount(n), "stored %s", bench.Often(n))
+	b.Answer(boundary.PublishDedupBrokerRestart, bench.AnswerForCount(n), "stored %s", bench.FormatTimes(n))
 	return nil
 }
 
@@ -199,7 +199,7 @@ func probeAfterConsume(ctx context.Context, b *bench.Bench) error {
 		return err
 	}
 	n := 1 + copies[m.ID]
-	b.Answer(boundary.PublishDedupAfterConsume, bench.AnswerForCount(n), "stored %s, the first consumed and acked before the second publish", bench.Often(n))
+	b.Answer(boundary.PublishDedupAfterConsume, bench.AnswerForCount(n), "stored %s, the first consumed and acked before the second publish", bench.FormatTimes(n))
 	return nil
 }
 

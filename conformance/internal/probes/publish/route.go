@@ -37,7 +37,7 @@ func probePartialRoute(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	full, err := besideFull(ctx, b, e)
+	full, err := addFullSubscription(ctx, b, e)
 	if errors.Is(err, broker.ErrUnsupported) {
 		b.NotApplicable(id, "a single subscription can't refuse a message: %v", err)
 		return nil
@@ -45,20 +45,20 @@ func probePartialRoute(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	m, r := untilNotGood(ctx, b, e.Pub)
-	others, err := cameOf(ctx, b, e.Rcv, m.ID)
+	m, r := publishUntilFailure(ctx, b, e.Pub)
+	others, err := countDeliveries(ctx, b, e.Rcv, m.ID)
 	if err != nil {
 		return err
 	}
-	inFull, err := cameOf(ctx, b, full, m.ID)
+	inFull, err := countDeliveries(ctx, b, full, m.ID)
 	if err != nil {
 		return err
 	}
 	if inFull > 0 {
 		return fmt.Errorf("the subscription that should be full also accepted %q, the last of %s, whose receipt is %s",
-			m.ID, bench.Amount(b.MessageCount(), "message", "messages"), r.Verdict)
+			m.ID, bench.FormatCount(b.MessageCount(), "message", "messages"), r.Verdict)
 	}
-	where := fmt.Sprintf("the full subscription lacks the message, and the other has it %s", bench.Often(others))
+	where := fmt.Sprintf("the full subscription lacks the message, and the other has it %s", bench.FormatTimes(others))
 	switch {
 	case r.Verdict.OK() && others == 0:
 		b.Answer(id, boundary.Lost, "the receipt is %s; %s", r.Verdict, where)
@@ -76,12 +76,12 @@ func probePartialRoute(ctx context.Context, b *bench.Bench) error {
 	if r.Verdict.OK() {
 		return nil
 	}
-	return onceThereIsRoom(ctx, b, e, full, m, others)
+	return retryAfterDrain(ctx, b, e, full, m, others)
 }
 
-// besideFull adds a second subscription that fills up and refuses messages, and returns
+// addFullSubscription adds a second subscription that fills up and refuses messages, and returns
 // its receiver.
-func besideFull(ctx context.Context, b *bench.Bench, e bench.Endpoints) (broker.Receiver, error) {
+func addFullSubscription(ctx context.Context, b *bench.Bench, e bench.Endpoints) (broker.Receiver, error) {
 	name, err := b.Instance.FullSubscription(ctx, e.Conn, b.Entity)
 	if errors.Is(err, broker.ErrUnsupported) {
 		return nil, err
@@ -97,12 +97,12 @@ func besideFull(ctx context.Context, b *bench.Bench, e bench.Endpoints) (broker.
 	return r, nil
 }
 
-// untilNotGood publishes one message at a time until a receipt fails, up to fillWith
+// publishUntilFailure publishes one message at a time until a receipt fails, up to maxFillMessages
 // messages. It returns the last message and its receipt.
-func untilNotGood(ctx context.Context, b *bench.Bench, p broker.Publisher) (m broker.Message, r broker.Receipt) {
+func publishUntilFailure(ctx context.Context, b *bench.Bench, p broker.Publisher) (m broker.Message, r broker.Receipt) {
 	ctx, cancel := context.WithTimeout(ctx, bench.AnswerWithin)
 	defer cancel()
-	for range fillWith {
+	for range maxFillMessages {
 		m = b.Message()
 		if r = b.Publish(ctx, p, m)[0]; !r.Verdict.OK() {
 			break
@@ -111,9 +111,9 @@ func untilNotGood(ctx context.Context, b *bench.Bench, p broker.Publisher) (m br
 	return m, r
 }
 
-// onceThereIsRoom retries m until its receipt is successful, and notes how many copies
+// retryAfterDrain retries m until its receipt is successful, and notes how many copies
 // each subscription then has.
-func onceThereIsRoom(ctx context.Context, b *bench.Bench, e bench.Endpoints, full broker.Receiver, m broker.Message, before int) error {
+func retryAfterDrain(ctx context.Context, b *bench.Bench, e bench.Endpoints, full broker.Receiver, m broker.Message, before int) error {
 	tries, r := 0, broker.Receipt{}
 	bounded, cancel := context.WithTimeout(ctx, min(bench.AnswerWithin, 5*b.Patience()))
 	defer cancel()
@@ -123,15 +123,15 @@ func onceThereIsRoom(ctx context.Context, b *bench.Bench, e bench.Endpoints, ful
 			break
 		}
 	}
-	inFull, err := cameOf(ctx, b, full, m.ID)
+	inFull, err := countDeliveries(ctx, b, full, m.ID)
 	if err != nil {
 		return err
 	}
-	others, err := cameOf(ctx, b, e.Rcv, m.ID)
+	others, err := countDeliveries(ctx, b, e.Rcv, m.ID)
 	if err != nil {
 		return err
 	}
 	b.Note("resent with the same ID once there was room: %s after %s; the subscription that was full got it %s, and the other %s in total",
-		r.Verdict, bench.Amount(tries, "attempt", "attempts"), bench.Often(inFull), bench.Often(before+others))
+		r.Verdict, bench.FormatCount(tries, "attempt", "attempts"), bench.FormatTimes(inFull), bench.FormatTimes(before+others))
 	return nil
 }

@@ -25,18 +25,18 @@ type retry struct {
 	before, after time.Duration
 }
 
-// windowOf brackets the real dedup window, from the retries and the number of copies that
+// bracketWindow brackets the real dedup window, from the retries and the number of copies that
 // arrived. knownTo is the greatest age at which an ID was deduplicated. newFrom is the least age
 // at which an ID was stored again, or -1 if none was.
 //
 // It returns an error if a receipt contradicts the number of copies, or if an ID was forgotten
 // at a younger age than that at which another was still known.
-func windowOf(retries []retry, copies map[string]int) (knownTo, newFrom time.Duration, err error) {
+func bracketWindow(retries []retry, copies map[string]int) (knownTo, newFrom time.Duration, err error) {
 	newFrom = -1
 	for _, r := range retries {
 		n := copies[r.id]
 		if said := r.verdict; n < 1 || n > 2 || said == broker.Duplicate && n != 1 || said == broker.Stored && n != 2 {
-			return 0, 0, fmt.Errorf("the retry of %q has the receipt %s, but %s arrived", r.id, said, bench.Amount(n, "copy", "copies"))
+			return 0, 0, fmt.Errorf("the retry of %q has the receipt %s, but %s arrived", r.id, said, bench.FormatCount(n, "copy", "copies"))
 		}
 		switch {
 		case n == 1:
@@ -69,18 +69,18 @@ var windowProbe = bench.Probe{
 // narrows the result. It tries ages between the oldest deduplicated one and the youngest
 // forgotten one, until those differ by at most 1% of the window.
 func probeWindow(ctx context.Context, b *bench.Bench) error {
-	e, window, err := windowed(ctx, b)
+	e, window, err := setupWithWindow(ctx, b)
 	if err != nil {
 		return err
 	}
 	if window == 0 {
-		return unwindowed(ctx, b, e, boundary.PublishDedupWindow)
+		return answerWithoutWindow(ctx, b, e, boundary.PublishDedupWindow)
 	}
 	ages := make([]time.Duration, len(windowAges))
 	for i, part := range windowAges {
 		ages[i] = time.Duration(part * float64(window))
 	}
-	knownTo, newFrom, err := span(ctx, b, e, ages)
+	knownTo, newFrom, err := measureWindow(ctx, b, e, ages)
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func probeWindow(ctx context.Context, b *bench.Bench) error {
 	if b.Instance.Advance != nil {
 		slack = window / 100
 		for i := 0; i < 3 && newFrom-knownTo > slack; i++ {
-			if knownTo, newFrom, err = narrow(ctx, b, e, knownTo, newFrom); err != nil {
+			if knownTo, newFrom, err = narrowWindow(ctx, b, e, knownTo, newFrom); err != nil {
 				return err
 			}
 		}
@@ -112,9 +112,9 @@ func probeWindow(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// windowed is like Bench.Setup, but requests Target.Window as the dedup window. It returns that
-// window, or 0 if it can't be set.
-func windowed(ctx context.Context, b *bench.Bench) (bench.Endpoints, time.Duration, error) {
+// setupWithWindow is like Bench.Setup, but requests Target.Window as the dedup window. It
+// returns that window, or 0 if it can't be set.
+func setupWithWindow(ctx context.Context, b *bench.Bench) (bench.Endpoints, time.Duration, error) {
 	window := b.Target.Window
 	e, err := b.Setup(ctx, func(w *broker.Entity) { w.Window = window })
 	if errors.Is(err, broker.ErrUnsupported) {
@@ -124,10 +124,10 @@ func windowed(ctx context.Context, b *bench.Bench) (bench.Endpoints, time.Durati
 	return e, window, err
 }
 
-// unwindowed answers a claim about the dedup window on a target whose window can't be set. The
-// answer is None if even an immediate retry is stored again. Otherwise the claim is not
+// answerWithoutWindow answers a claim about the dedup window on a target whose window can't be
+// set. The answer is None if even an immediate retry is stored again. Otherwise the claim is not
 // verifiable.
-func unwindowed(ctx context.Context, b *bench.Bench, e bench.Endpoints, id boundary.Claim) error {
+func answerWithoutWindow(ctx context.Context, b *bench.Bench, e bench.Endpoints, id boundary.Claim) error {
 	m := b.Message()
 	if _, err := b.MustPublish(ctx, e.Pub, m); err != nil {
 		return err
@@ -138,17 +138,17 @@ func unwindowed(ctx context.Context, b *bench.Bench, e bench.Endpoints, id bound
 		return err
 	}
 	if n > 1 {
-		b.Answer(id, boundary.None, "an ID retried at once is stored %s", bench.Often(n))
+		b.Answer(id, boundary.None, "an ID retried at once is stored %s", bench.FormatTimes(n))
 	} else {
 		b.NotVerifiable(id, "the ID is deduplicated (%s), but the window can't be made short enough to wait for", again.Verdict)
 	}
 	return nil
 }
 
-// span publishes one ID for each of ages, and retries each ID at its age. It returns the
+// measureWindow publishes one ID for each of ages, and retries each ID at its age. It returns the
 // greatest age at which an ID was deduplicated, and the least at which one was stored again, or
 // -1. ages must be ascending.
-func span(ctx context.Context, b *bench.Bench, e bench.Endpoints, ages []time.Duration) (knownTo, newFrom time.Duration, err error) {
+func measureWindow(ctx context.Context, b *bench.Bench, e bench.Endpoints, ages []time.Duration) (knownTo, newFrom time.Duration, err error) {
 	ms := b.Messages(len(ages))
 	start := b.Now()
 	if _, err := b.MustPublish(ctx, e.Pub, ms...); err != nil {
@@ -179,17 +179,17 @@ func span(ctx context.Context, b *bench.Bench, e bench.Endpoints, ages []time.Du
 	if err = errors.Join(err, r.Close(ctx)); err != nil {
 		return 0, 0, err
 	}
-	return windowOf(retries, copies)
+	return bracketWindow(retries, copies)
 }
 
-// narrow repeats measureWindow with ages between from and to, for a more precise result.
-func narrow(ctx context.Context, b *bench.Bench, e bench.Endpoints, from, to time.Duration) (knownTo, newFrom time.Duration, err error) {
+// narrowWindow repeats measureWindow with ages between from and to, for a more precise result.
+func narrowWindow(ctx context.Context, b *bench.Bench, e bench.Endpoints, from, to time.Duration) (knownTo, newFrom time.Duration, err error) {
 	const parts = 20
 	ages := make([]time.Duration, parts-1)
 	for i := range ages {
 		ages[i] = from + (to-from)*time.Duration(i+1)/parts
 	}
-	knownTo, newFrom, err = span(ctx, b, e, ages)
+	knownTo, newFrom, err = measureWindow(ctx, b, e, ages)
 	if newFrom < 0 {
 		newFrom = to
 	}
@@ -215,12 +215,12 @@ var windowAnchorProbe = bench.Probe{
 // times, and forgotten at the second.
 func probeWindowAnchor(ctx context.Context, b *bench.Bench) error {
 	const id = boundary.PublishDedupWindowAnchor
-	e, window, err := windowed(ctx, b)
+	e, window, err := setupWithWindow(ctx, b)
 	if err != nil {
 		return err
 	}
 	if window == 0 {
-		return unwindowed(ctx, b, e, id)
+		return answerWithoutWindow(ctx, b, e, id)
 	}
 	for range 3 {
 		soon, early, late, both := b.Message(), b.Message(), b.Message(), b.Message()
@@ -254,18 +254,18 @@ func probeWindowAnchor(ctx context.Context, b *bench.Bench) error {
 			b.Note("this machine was too slow: the retries were sent at an age of up to %s, and up to %s apart", young, fresh)
 			continue
 		}
-		anchor(b, window, copies[soon.ID], copies[early.ID], copies[late.ID], copies[both.ID])
+		answerWindowAnchor(b, window, copies[soon.ID], copies[early.ID], copies[late.ID], copies[both.ID])
 		return nil
 	}
 	return errors.New("in three attempts, this machine was too slow to send the retries within the dedup window")
 }
 
-// anchor answers publish.dedup.window.anchor from the number of stored copies of four IDs. soon
-// was retried at once, early within the window, late after the window, and both at both of the
-// last two times.
-func anchor(b *bench.Bench, window time.Duration, soon, early, late, both int) {
+// answerWindowAnchor answers publish.dedup.window.anchor from the number of stored copies of
+// four IDs. soon was retried at once, early within the window, late after the window, and both
+// at both of the last two times.
+func answerWindowAnchor(b *bench.Bench, window time.Duration, soon, early, late, both int) {
 	const id = boundary.PublishDedupWindowAnchor
-	seen := fmt.Sprintf("copies of an ID retried at once, at %s, at %s, and at both of these times: %d, %d, %d and %s", window*3/4, window*5/4, soon, early, late, bench.Amount(both, "copy", "copies"))
+	seen := fmt.Sprintf("copies of an ID retried at once, at %s, at %s, and at both of these times: %d, %d, %d and %s", window*3/4, window*5/4, soon, early, late, bench.FormatCount(both, "copy", "copies"))
 	switch {
 	case slices.Contains([]int{soon, early, late, both}, 0):
 		b.NotVerifiable(id, "one of the messages never arrived: %s", seen)

@@ -32,7 +32,7 @@ func TestWindowOf(t *testing.T) {
 		{"forgotten and known again", accepted, map[string]int{"1": 2, "2": 1, "3": 2}, 0, 0, true},
 		{"both right", []retry{at("1", broker.Duplicate, time.Minute), at("2", broker.Stored, 2*time.Minute)}, map[string]int{"1": 1, "2": 2}, time.Minute, 2*time.Minute + time.Second, false},
 	} {
-		known, newFrom, err := windowOf(c.retries, c.copies)
+		known, newFrom, err := bracketWindow(c.retries, c.copies)
 		if (err != nil) != c.bad || !c.bad && (known != c.known || newFrom != c.newFrom) {
 			t.Errorf("%s: known to %s, new from %s, %v", c.name, known, newFrom, err)
 		}
@@ -54,7 +54,7 @@ func TestAnchor(t *testing.T) {
 		{1, 1, 0, 1, ""},
 	} {
 		b := bench.New(&target.Target{}, &target.Instance{}, bench.Config{})
-		anchor(b, time.Minute, c.soon, c.early, c.late, c.both)
+		answerWindowAnchor(b, time.Minute, c.soon, c.early, c.late, c.both)
 		got := b.Finding(boundary.PublishDedupWindowAnchor)
 		if got.Observed != c.want || (got.Verdict == report.NotVerifiable) != (c.want == "") {
 			t.Errorf("%+v: %q, %s: %s", c, got.Observed, got.Verdict, got.Reason)

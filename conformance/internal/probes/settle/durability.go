@@ -43,14 +43,14 @@ func probeSettleDurable(ctx context.Context, b *bench.Bench) error {
 	// A crash loses only the acks of the last few milliseconds. On a busy machine, the kill
 	// itself can take that long, and so miss them. So if the adapter declares that acks can be
 	// lost, try several times and with more messages.
-	kills, stock := 1, 30
+	kills, count := 1, 30
 	if b.Target.Boundary.Entries[boundary.SettleDurable].Declared == boundary.Redelivered {
-		kills, stock = 7, 120
+		kills, count = 7, 120
 	}
 	total := 0
 	for range kills {
 		var acked, again int
-		e, acked, again, err = ackedAndKilled(ctx, b, e, stock)
+		e, acked, again, err = runKillRound(ctx, b, e, count)
 		if errors.Is(err, broker.ErrNotFound) {
 			b.Answer(boundary.SettleDurable, boundary.Final, "the crash lost the whole topic, so no message could be redelivered: %v", err)
 			return nil
@@ -59,11 +59,11 @@ func probeSettleDurable(ctx context.Context, b *bench.Bench) error {
 			return err
 		}
 		if total += acked; again > 0 {
-			b.Answer(boundary.SettleDurable, boundary.Redelivered, "%s confirmed while the broker was killed, and %d of their messages were redelivered", bench.Amount(acked, "ack was", "acks were"), again)
+			b.Answer(boundary.SettleDurable, boundary.Redelivered, "%s confirmed while the broker was killed, and %d of their messages were redelivered", bench.FormatCount(acked, "ack was", "acks were"), again)
 			return nil
 		}
 	}
-	b.Answer(boundary.SettleDurable, boundary.Final, "%s confirmed while the broker was killed (%s), and none of their messages was redelivered", bench.Amount(total, "ack was", "acks were"), bench.Often(kills))
+	b.Answer(boundary.SettleDurable, boundary.Final, "%s confirmed while the broker was killed (%s), and none of their messages was redelivered", bench.FormatCount(total, "ack was", "acks were"), bench.FormatTimes(kills))
 	return nil
 }
 
@@ -85,11 +85,11 @@ func confirmsAcks(ctx context.Context, b *bench.Bench, e bench.Endpoints, claim 
 	}
 }
 
-// ackedAndKilled receives count messages, and kills the broker while they are being acked. It
+// runKillRound receives count messages, and kills the broker while they are being acked. It
 // returns new endpoints, the number of confirmed acks, and how many of those messages were
 // redelivered.
-func ackedAndKilled(ctx context.Context, b *bench.Bench, e bench.Endpoints, stock int) (after bench.Endpoints, n, again int, err error) {
-	acked, open, err := killUnderAcks(ctx, b, e, stock)
+func runKillRound(ctx context.Context, b *bench.Bench, e bench.Endpoints, count int) (after bench.Endpoints, n, again int, err error) {
+	acked, open, err := killWhileAcking(ctx, b, e, count)
 	if err != nil {
 		return e, 0, 0, err
 	}
@@ -100,7 +100,7 @@ func ackedAndKilled(ctx context.Context, b *bench.Bench, e bench.Endpoints, stoc
 	if err := b.Wait(ctx, bound+bench.Slack(bound)); err != nil {
 		return e, 0, 0, err
 	}
-	copies, err := comeAll(ctx, b, e, open)
+	copies, err := collectRedeliveries(ctx, b, e, open)
 	if err != nil {
 		return e, 0, 0, err
 	}
@@ -117,10 +117,10 @@ func ackedAndKilled(ctx context.Context, b *bench.Bench, e bench.Endpoints, stoc
 	return e, len(acked), again, nil
 }
 
-// receiveStock publishes n messages and receives them. To keep the history short, it records no
+// publishAndHold publishes n messages and receives them. To keep the history short, it records no
 // receipts or deliveries. It does record the publishes, so that a later redelivery doesn't look
 // like a message that was never published.
-func receiveStock(ctx context.Context, b *bench.Bench, e bench.Endpoints, n int) ([]broker.Delivery, error) {
+func publishAndHold(ctx context.Context, b *bench.Bench, e bench.Endpoints, n int) ([]broker.Delivery, error) {
 	ms := b.Messages(n)
 	for i := range ms {
 		b.History.Record(report.Event{Actor: report.Producer, Kind: history.Publish, ID: ms[i].ID, Note: "held while the broker is killed"})
@@ -141,16 +141,16 @@ func receiveStock(ctx context.Context, b *bench.Bench, e bench.Endpoints, n int)
 	return ds, nil
 }
 
-// killUnderAcks receives count messages, and kills the broker while they are being acked. It
+// killWhileAcking receives count messages, and kills the broker while they are being acked. It
 // returns the IDs whose acks were confirmed, and the IDs whose acks were never sent.
-func killUnderAcks(ctx context.Context, b *bench.Bench, e bench.Endpoints, stock int) (acked, open map[string]bool, err error) {
+func killWhileAcking(ctx context.Context, b *bench.Bench, e bench.Endpoints, count int) (acked, open map[string]bool, err error) {
 	// A broker that flushes periodically writes the first change after a quiet period at once,
 	// and delays later changes. On a busy machine that first write can include several acks. So
 	// wait for two batches of acks before the kill.
-	const enough = 2 * aFew // acks before the kill
+	const enough = 2 * ackBatchSize // acks before the kill
 	const quiet = 250 * time.Millisecond
 	for n := range bench.Attempts {
-		ds, err := receiveStock(ctx, b, e, stock)
+		ds, err := publishAndHold(ctx, b, e, count)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -182,7 +182,7 @@ func killUnderAcks(ctx context.Context, b *bench.Bench, e bench.Endpoints, stock
 			return nil, nil, context.Cause(ctx)
 		}
 	}
-	return nil, nil, errLeaseOver
+	return nil, nil, errLeaseExpired
 }
 
 // ackRun is the result of ackAll.
@@ -191,14 +191,14 @@ type ackRun struct {
 	failed      error           // the first ack that wasn't confirmed
 }
 
-// aFew is the number of deliveries that each Settle call acks.
-const aFew = 6
+// ackBatchSize is the number of deliveries that each Settle call acks.
+const ackBatchSize = 6
 
 // ackAll acks deliveries, a few at a time, until an ack isn't confirmed. It closes begun
 // once enough acks are confirmed.
 func ackAll(ctx context.Context, r broker.Receiver, ds []broker.Delivery, enough int, begun chan<- struct{}) ackRun {
 	run := ackRun{acked: map[string]bool{}, open: map[string]bool{}}
-	for some := range slices.Chunk(ds, aFew) {
+	for some := range slices.Chunk(ds, ackBatchSize) {
 		if run.failed != nil {
 			for i := range some {
 				run.open[some[i].ID] = true
@@ -225,10 +225,10 @@ func ackAll(ctx context.Context, r broker.Receiver, ds []broker.Delivery, enough
 	return run
 }
 
-// askedAlone is the timeout of each of the two acks that are sent while the other nodes are
+// isolatedAckTimeout is the timeout of each of the two acks that are sent while the other nodes are
 // frozen. Both together must end before the lease expires, and before the cluster detects a node
 // failure.
-const askedAlone = 750 * time.Millisecond
+const isolatedAckTimeout = 750 * time.Millisecond
 
 var settleReplicatedProbe = bench.Probe{
 	Name: "settle-replicated", Needs: bench.NeedLeader, Run: probeSettleReplicated,
@@ -252,7 +252,7 @@ func probeSettleReplicated(ctx context.Context, b *bench.Bench) error {
 		b.NotVerifiable(boundary.SettleReplicated, "the target's nodes can't be stopped one by one")
 		return nil
 	}
-	node, e, err := endsAtSettler(ctx, b)
+	node, e, err := setupAtAckNode(ctx, b)
 	if err != nil {
 		return err
 	}
@@ -268,30 +268,30 @@ func probeSettleReplicated(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return fmt.Errorf("stop the other nodes: %w", err)
 	}
-	goOn := b.Repair(ctx, func(ctx context.Context) error {
+	resume := b.Repair(ctx, func(ctx context.Context) error {
 		b.History.Add(report.Fault, "fault", "", "the other nodes resume")
 		return rejoin(ctx)
 	})
 	for _, asked := range []string{"an ack was confirmed", "an ack got no response, but was confirmed when it was repeated,"} {
-		bounded, cancel := context.WithTimeout(ctx, askedAlone)
+		bounded, cancel := context.WithTimeout(ctx, isolatedAckTimeout)
 		o := b.Settle(bounded, e.Rcv, &d, broker.Ack, 0)
 		cancel()
 		switch o.State {
 		case broker.Confirmed:
 			b.Answer(boundary.SettleReplicated, boundary.OneNode, "%s while all other nodes were frozen", asked)
-			return goOn()
+			return resume()
 		case broker.Unknown:
 		default:
 			return fmt.Errorf("ack %q while the other nodes are frozen: %s: %w", d.ID, o.State, o.Err)
 		}
 	}
-	b.Answer(boundary.SettleReplicated, boundary.Waits, "an ack was confirmed before the other nodes were frozen; while they were, an ack was not confirmed in two attempts of up to %s", askedAlone)
-	return goOn()
+	b.Answer(boundary.SettleReplicated, boundary.Waits, "an ack was confirmed before the other nodes were frozen; while they were, an ack was not confirmed in two attempts of up to %s", isolatedAckTimeout)
+	return resume()
 }
 
-// endsAtSettler is like Bench.Setup, but connects to the node that confirms the subscription's
+// setupAtAckNode is like Bench.Setup, but connects to the node that confirms the subscription's
 // acks. It also returns that node.
-func endsAtSettler(ctx context.Context, b *bench.Bench) (node target.Node, e bench.Endpoints, err error) {
+func setupAtAckNode(ctx context.Context, b *bench.Bench) (node target.Node, e bench.Endpoints, err error) {
 	if e.Conn, err = b.Ensure(ctx, b.RelaxLease); err != nil {
 		return node, e, err
 	}

@@ -55,7 +55,7 @@ func probeFinal(ctx context.Context, b *bench.Bench) error {
 		}
 		return fmt.Errorf("ack %q: %s: %w", d.ID, o.State, o.Err)
 	}
-	f := &finality{b: b, alone: m.ID, acked: map[string]string{m.ID: "acked alone"}}
+	f := &finalAckTracker{b: b, alone: m.ID, acked: map[string]string{m.ID: "acked alone"}}
 	if err := f.ackInEveryWay(ctx, e); err != nil {
 		return err
 	}
@@ -63,22 +63,22 @@ func probeFinal(ctx context.Context, b *bench.Bench) error {
 	if err := b.Wait(ctx, 3*lease); err != nil {
 		return err
 	}
-	if err := f.look(ctx, e, "three leases"); err != nil {
+	if err := f.recordRedeliveries(ctx, e, "three leases"); err != nil {
 		return err
 	}
-	if err := f.ackLast(ctx, e, "acked right before its connection ended"); err != nil {
+	if err := f.ackNewMessage(ctx, e, "acked right before its connection ended"); err != nil {
 		return err
 	}
 	if e, err = b.Reopen(ctx, e); err != nil {
 		return err
 	}
-	if err := f.look(ctx, e, "a reconnect"); err != nil {
+	if err := f.recordRedeliveries(ctx, e, "a reconnect"); err != nil {
 		return err
 	}
 	if err := b.Others(ctx); err != nil {
 		return err
 	}
-	if err := f.ackLast(ctx, e, "acked right before the broker was restarted"); err != nil {
+	if err := f.ackNewMessage(ctx, e, "acked right before the broker was restarted"); err != nil {
 		return err
 	}
 	if err := b.Restart(ctx); err != nil {
@@ -92,7 +92,7 @@ func probeFinal(ctx context.Context, b *bench.Bench) error {
 	case err != nil:
 		return err
 	default:
-		if err := f.look(ctx, e, "a restart of the broker"); err != nil {
+		if err := f.recordRedeliveries(ctx, e, "a restart of the broker"); err != nil {
 			return err
 		}
 	}
@@ -100,9 +100,9 @@ func probeFinal(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// finality records, for probeFinal, the messages whose acks were confirmed and which of them
+// finalAckTracker records, for probeFinal, the messages whose acks were confirmed and which of them
 // were redelivered.
-type finality struct {
+type finalAckTracker struct {
 	b     *bench.Bench
 	alone string            // the ID of the singly acked message, which decides settle.final
 	acked map[string]string // by ID, a description of how the message was acked
@@ -110,7 +110,7 @@ type finality struct {
 }
 
 // ack acks all of ds in one call, and repeats it until the Pending acks are Confirmed.
-func (f *finality) ack(ctx context.Context, r broker.Receiver, how string, ds ...broker.Delivery) error {
+func (f *finalAckTracker) ack(ctx context.Context, r broker.Receiver, how string, ds ...broker.Delivery) error {
 	for try := 0; ; try++ {
 		s := make([]broker.Settlement, len(ds))
 		for i := range ds {
@@ -136,7 +136,7 @@ func (f *finality) ack(ctx context.Context, r broker.Receiver, how string, ds ..
 }
 
 // ackInEveryWay acks a batch, a redelivery, and a delivery whose lease was extended.
-func (f *finality) ackInEveryWay(ctx context.Context, e bench.Endpoints) error {
+func (f *finalAckTracker) ackInEveryWay(ctx context.Context, e bench.Endpoints) error {
 	b := f.b
 	const batch = 4
 	if _, err := b.MustPublish(ctx, e.Pub, b.Messages(batch)...); err != nil {
@@ -148,7 +148,7 @@ func (f *finality) ackInEveryWay(ctx context.Context, e bench.Endpoints) error {
 			return err
 		}
 		if len(ds) == 0 {
-			return fmt.Errorf("receive: %d of %s arrived", got, bench.Amount(batch, "message", "messages"))
+			return fmt.Errorf("receive: %d of %s arrived", got, bench.FormatCount(batch, "message", "messages"))
 		}
 		got += len(ds)
 		how := fmt.Sprintf("acked in a batch of %d", len(ds))
@@ -178,9 +178,9 @@ func (f *finality) ackInEveryWay(ctx context.Context, e bench.Endpoints) error {
 	return f.ack(ctx, e.Rcv, "acked after an Extend", d)
 }
 
-// ackLast publishes, receives and acks a new message. The caller then disconnects or restarts
+// ackNewMessage publishes, receives and acks a new message. The caller then disconnects or restarts
 // the broker at once.
-func (f *finality) ackLast(ctx context.Context, e bench.Endpoints, how string) error {
+func (f *finalAckTracker) ackNewMessage(ctx context.Context, e bench.Endpoints, how string) error {
 	d, err := f.b.PublishAndReceive(ctx, e)
 	if err != nil {
 		return err
@@ -188,8 +188,8 @@ func (f *finality) ackLast(ctx context.Context, e bench.Endpoints, how string) e
 	return f.ack(ctx, e.Rcv, how, d)
 }
 
-// look drains the subscription, and records each redelivery of an acked message.
-func (f *finality) look(ctx context.Context, e bench.Endpoints, after string) error {
+// recordRedeliveries drains the subscription, and records each redelivery of an acked message.
+func (f *finalAckTracker) recordRedeliveries(ctx context.Context, e bench.Endpoints, after string) error {
 	copies, err := f.b.Copies(ctx, e.Pub, e.Rcv)
 	if err != nil {
 		return err
@@ -208,20 +208,20 @@ func (f *finality) look(ctx context.Context, e bench.Endpoints, after string) er
 	return nil
 }
 
-func (f *finality) answer(looked string) {
+func (f *finalAckTracker) answer(looked string) {
 	if after := f.again[f.alone]; after != "" {
 		f.b.Answer(boundary.SettleFinal, boundary.Redelivered, "was redelivered after %s", after)
 	} else {
 		f.b.Answer(boundary.SettleFinal, boundary.Final, "not redelivered: %s", looked)
 	}
 	if len(f.again) == 0 {
-		f.b.Answer(boundary.DeliverRedeliverAfterAck, boundary.Final, "%s, none redelivered: %s", bench.Amount(len(f.acked), "message", "messages"), looked)
+		f.b.Answer(boundary.DeliverRedeliverAfterAck, boundary.Final, "%s, none redelivered: %s", bench.FormatCount(len(f.acked), "message", "messages"), looked)
 		return
 	}
-	var came []string
+	var redelivered []string
 	for id, after := range f.again {
-		came = append(came, fmt.Sprintf("%q, %s, after %s", id, f.acked[id], after))
+		redelivered = append(redelivered, fmt.Sprintf("%q, %s, after %s", id, f.acked[id], after))
 	}
-	slices.Sort(came)
-	f.b.Answer(boundary.DeliverRedeliverAfterAck, boundary.Redelivered, "%d of %s were redelivered: %s", len(came), bench.Amount(len(f.acked), "message", "messages"), strings.Join(came, "; "))
+	slices.Sort(redelivered)
+	f.b.Answer(boundary.DeliverRedeliverAfterAck, boundary.Redelivered, "%d of %s were redelivered: %s", len(redelivered), bench.FormatCount(len(f.acked), "message", "messages"), strings.Join(redelivered, "; "))
 }

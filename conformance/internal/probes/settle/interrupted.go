@@ -13,8 +13,8 @@ import (
 	"github.com/onceline/onceline/internal/sleep"
 )
 
-var settleOnItsWayProbe = bench.Probe{
-	Name: "settle-on-its-way", Needs: bench.NeedFault, Run: probeSettleOnItsWay,
+var interruptedAckProbe = bench.Probe{
+	Name: "settle-on-its-way", Needs: bench.NeedFault, Run: probeInterruptedAck,
 	Claims: []bench.Claim{{
 		ID: boundary.SettleLostRequest, Hop: 2,
 		Question: "If an ack request is lost, what does a repeated ack report, and does it take effect?",
@@ -28,63 +28,64 @@ var settleOnItsWayProbe = bench.Probe{
 	}},
 }
 
-// probeSettleOnItsWay looks for a guessed outcome: an ack that was lost, or was cancelled
+// probeInterruptedAck looks for a guessed outcome: an ack that was lost, or was cancelled
 // in flight, and is reported as successful or as LeaseLost.
 //
 // It drops one ack's request, cancels the call, and repeats the ack. For a second ack, it delays
 // the request and cancels the call meanwhile. It repeats that ack once the request has arrived.
 // The redeliveries on a new connection then show which acks took effect.
-func probeSettleOnItsWay(ctx context.Context, b *bench.Bench) error {
+func probeInterruptedAck(ctx context.Context, b *bench.Bench) error {
 	e, err := b.Setup(ctx, b.RelaxLease)
 	if err != nil {
 		return err
 	}
-	lost, first, again, err := lostAck(ctx, b, e)
+	lost, first, again, err := ackDroppingRequest(ctx, b, e)
 	if err != nil {
 		return err
 	}
-	onWay, answered := broker.Delivery{}, [2]broker.Outcome{}
+	delayed, answered := broker.Delivery{}, [2]broker.Outcome{}
 	meanwhile := map[string]int{}
 	if first.State != broker.Sent {
-		if onWay, answered, err = cancelledAck(ctx, b, e, meanwhile); err != nil {
+		if delayed, answered, err = cancelDelayedAck(ctx, b, e, meanwhile); err != nil {
 			return err
 		}
 	}
-	came, err := b.Redeliveries(ctx, e, b.RelaxedLease())
+	redelivered, err := b.Redeliveries(ctx, e, b.RelaxedLease())
 	if err != nil {
 		return err
 	}
 	for id, n := range meanwhile {
-		came[id] += n
+		redelivered[id] += n
 	}
-	answerLostRequest(b, first, again, came[lost.ID] > 0)
+	answerLostRequest(b, first, again, redelivered[lost.ID] > 0)
 	if first.State == broker.Sent {
 		b.NotApplicable(boundary.SettleCancel, "the protocol has no response to an ack, so there is no wait to cancel")
 		return nil
 	}
-	answerCancel(b, answered, came[onWay.ID] > 0)
+	answerCancel(b, answered, redelivered[delayed.ID] > 0)
 	return nil
 }
 
-// lostAck acks a new delivery and drops the request. It returns the outcomes of that ack
+// ackDroppingRequest acks a new delivery and drops the request. It returns the outcomes of that ack
 // and of its repeat.
-func lostAck(ctx context.Context, b *bench.Bench, e bench.Endpoints) (d broker.Delivery, first, again broker.Outcome, err error) {
+func ackDroppingRequest(ctx context.Context, b *bench.Bench, e bench.Endpoints) (d broker.Delivery, first, again broker.Outcome, err error) {
 	for range bench.Attempts {
 		if d, err = b.PublishAndReceive(ctx, e); err != nil {
 			return d, first, again, err
 		}
-		first, again, err = interrupted(ctx, b, e, &d, target.Fault{Op: target.OnSettle, Kind: target.LoseRequest, Times: 1, Cut: b.Target.CutLostSettle},
+		first, again, err = interruptAndRepeatAck(ctx, b, e, &d, target.Fault{Op: target.OnSettle, Kind: target.LoseRequest, Times: 1, Cut: b.Target.CutLostSettle},
 			func(target.Injection) error { return nil })
-		if !errors.Is(err, errLeaseOver) {
+		if !errors.Is(err, errLeaseExpired) {
 			break
 		}
 	}
 	return d, first, again, err
 }
 
-// interrupted acks d under the fault f, and cancels the call as soon as the fault has matched.
-// It then calls beforeRepeat, and repeats the ack. It returns the outcomes of both acks.
-func interrupted(ctx context.Context, b *bench.Bench, e bench.Endpoints, d *broker.Delivery, f target.Fault, then func(target.Injection) error) (first, again broker.Outcome, err error) {
+// interruptAndRepeatAck acks d under the fault f, and cancels the call as soon as the fault has
+// matched. It then calls beforeRepeat, and repeats the ack. It returns the outcomes of both
+// acks.
+func interruptAndRepeatAck(ctx context.Context, b *bench.Bench, e bench.Endpoints, d *broker.Delivery, f target.Fault, beforeRepeat func(target.Injection) error) (first, again broker.Outcome, err error) {
 	i, err := b.Inject(f)
 	if err != nil {
 		return first, again, err
@@ -94,43 +95,43 @@ func interrupted(ctx context.Context, b *bench.Bench, e bench.Endpoints, d *brok
 	defer cancel()
 	outcomes := make(chan broker.Outcome, 1)
 	go func() { outcomes <- b.Settle(try, e.Rcv, d, broker.Ack, 0) }()
-	if err := hit(ctx, i); err != nil {
+	if err := awaitFaultHit(ctx, i); err != nil {
 		return first, again, err
 	}
 	cancel()
 	first = <-outcomes
-	if err := then(i); err != nil {
+	if err := beforeRepeat(i); err != nil {
 		return first, again, err
 	}
 	if !d.Lease.IsZero() && !b.Now().Before(d.Lease) {
-		return first, again, errLeaseOver
+		return first, again, errLeaseExpired
 	}
 	ask, done := context.WithTimeout(ctx, b.Patience()+5*time.Second)
 	defer done()
 	return first, b.Settle(ask, e.Rcv, d, broker.Ack, 0), nil
 }
 
-// errLeaseOver means that the lease expired before the ack was repeated. The attempt then
+// errLeaseExpired means that the lease expired before the ack was repeated. The attempt then
 // doesn't count, because other claims test acks after the lease.
-var errLeaseOver = errors.New("the lease ended before the ack could be repeated: this machine is too slow for the probe")
+var errLeaseExpired = errors.New("the lease ended before the ack could be repeated: this machine is too slow for the probe")
 
-// errTakenBack means that a delayed request never arrived, because cancelling its context
+// errRequestAborted means that a delayed request never arrived, because cancelling its context
 // aborted it.
-var errTakenBack = errors.New("the request was aborted when its context ended")
+var errRequestAborted = errors.New("the request was aborted when its context ended")
 
-// cancelledAck acks a new delivery, and cancels the call while a fault delays the request. It
+// cancelDelayedAck acks a new delivery, and cancels the call while a fault delays the request. It
 // returns the outcome of that call, and the outcome of a repeated ack after the request has
 // arrived. It counts any other deliveries in the map again.
 //
 // If the first ack is confirmed anyway, the delay was too short for this machine, and the
 // attempt is repeated with twice the delay. If cancelling aborts the request, as with HTTP, the
 // request is let through and its response is dropped instead.
-func cancelledAck(ctx context.Context, b *bench.Bench, e bench.Endpoints, again map[string]int) (d broker.Delivery, os [2]broker.Outcome, err error) {
+func cancelDelayedAck(ctx context.Context, b *bench.Bench, e bench.Endpoints, again map[string]int) (d broker.Delivery, os [2]broker.Outcome, err error) {
 	arrived := func(i target.Injection) error {
 		within := time.Now().Add(time.Second)
 		for i.Applied() == 0 {
 			if time.Now().After(within) {
-				return errTakenBack
+				return errRequestAborted
 			}
 			if !sleep.For(ctx, time.Millisecond) {
 				return context.Cause(ctx)
@@ -141,7 +142,7 @@ func cancelledAck(ctx context.Context, b *bench.Bench, e bench.Endpoints, again 
 		if _, err := b.MustPublish(ctx, e.Pub, m); err != nil {
 			return err
 		}
-		w, err := only(ctx, b, e, m.ID, again)
+		w, err := receiveMessage(ctx, b, e, m.ID, again)
 		if err != nil {
 			return err
 		}
@@ -151,7 +152,7 @@ func cancelledAck(ctx context.Context, b *bench.Bench, e bench.Endpoints, again 
 		m := b.Message()
 		_, err := b.MustPublish(ctx, e.Pub, m)
 		if err == nil {
-			d, err = only(ctx, b, e, m.ID, again)
+			d, err = receiveMessage(ctx, b, e, m.ID, again)
 		}
 		return err
 	}
@@ -159,11 +160,11 @@ func cancelledAck(ctx context.Context, b *bench.Bench, e bench.Endpoints, again 
 		if err := next(); err != nil {
 			return d, os, err
 		}
-		first, asked, err := interrupted(ctx, b, e, &d, target.Fault{Op: target.OnSettle, Kind: target.DelayRequest, Times: 1, Delay: wait}, arrived)
-		if errors.Is(err, errTakenBack) {
+		first, asked, err := interruptAndRepeatAck(ctx, b, e, &d, target.Fault{Op: target.OnSettle, Kind: target.DelayRequest, Times: 1, Delay: wait}, arrived)
+		if errors.Is(err, errRequestAborted) {
 			break
 		}
-		if errors.Is(err, errLeaseOver) && n < bench.Attempts {
+		if errors.Is(err, errLeaseExpired) && n < bench.Attempts {
 			continue
 		}
 		if err != nil {
@@ -178,14 +179,14 @@ func cancelledAck(ctx context.Context, b *bench.Bench, e bench.Endpoints, again 
 	if err := next(); err != nil {
 		return d, os, err
 	}
-	os[0], os[1], err = interrupted(ctx, b, e, &d, target.Fault{Op: target.OnSettle, Kind: target.LoseResponse, Times: 1},
+	os[0], os[1], err = interruptAndRepeatAck(ctx, b, e, &d, target.Fault{Op: target.OnSettle, Kind: target.LoseResponse, Times: 1},
 		func(i target.Injection) error { return b.Applied(ctx, i) })
 	return d, os, err
 }
 
-// only receives until the message id arrives, and returns its delivery. It acks all other
+// receiveMessage receives until the message id arrives, and returns its delivery. It acks all other
 // deliveries, and counts them in the map again.
-func only(ctx context.Context, b *bench.Bench, e bench.Endpoints, id string, again map[string]int) (broker.Delivery, error) {
+func receiveMessage(ctx context.Context, b *bench.Bench, e bench.Endpoints, id string, again map[string]int) (broker.Delivery, error) {
 	for {
 		d, err := b.MustReceive(ctx, e.Rcv)
 		if err != nil || d.ID == id {
@@ -198,8 +199,8 @@ func only(ctx context.Context, b *bench.Bench, e bench.Endpoints, id string, aga
 	}
 }
 
-// hit waits until the fault has matched a request.
-func hit(ctx context.Context, i target.Injection) error {
+// awaitFaultHit waits until the fault has matched a request.
+func awaitFaultHit(ctx context.Context, i target.Injection) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	for i.Hits() == 0 {
@@ -210,7 +211,7 @@ func hit(ctx context.Context, i target.Injection) error {
 	return nil
 }
 
-func answerLostRequest(b *bench.Bench, first, again broker.Outcome, came bool) {
+func answerLostRequest(b *bench.Bench, first, again broker.Outcome, redelivered bool) {
 	answer := func(a boundary.Answer, format string, args ...any) {
 		b.Answer(boundary.SettleLostRequest, a, format, args...)
 	}
@@ -218,25 +219,25 @@ func answerLostRequest(b *bench.Bench, first, again broker.Outcome, came bool) {
 	case first.State == broker.LeaseLost || again.State == broker.LeaseLost:
 		answer(boundary.ClaimedLost, "the ack never arrived; its outcome was %s, then %s, within the lease", first.State, again.State)
 	case first.State == broker.Sent:
-		answer(boundary.Sent, "the ack never arrived; it is Sent, also when repeated; the message was redelivered: %t", came)
-	case first.State != broker.Unknown, came && again.State.OK():
-		answer(boundary.ClaimedDone, "the ack never arrived; its outcome was %s, then %s; the message was redelivered: %t", first.State, again.State, came)
+		answer(boundary.Sent, "the ack never arrived; it is Sent, also when repeated; the message was redelivered: %t", redelivered)
+	case first.State != broker.Unknown, redelivered && again.State.OK():
+		answer(boundary.ClaimedDone, "the ack never arrived; its outcome was %s, then %s; the message was redelivered: %t", first.State, again.State, redelivered)
 	case again.State.OK():
 		answer(boundary.TakesEffect, "Unknown at first, %s when repeated, and the message was not redelivered", again.State)
 	default:
-		answer(boundary.StaysUnknown, "Unknown at first, %s when repeated (%v); the message was redelivered: %t", again.State, again.Err, came)
+		answer(boundary.StaysUnknown, "Unknown at first, %s when repeated (%v); the message was redelivered: %t", again.State, again.Err, redelivered)
 	}
 }
 
-func answerCancel(b *bench.Bench, os [2]broker.Outcome, came bool) {
+func answerCancel(b *bench.Bench, os [2]broker.Outcome, redelivered bool) {
 	answer := func(a boundary.Answer, format string, args ...any) {
 		b.Answer(boundary.SettleCancel, a, format, args...)
 	}
 	switch first, again := os[0], os[1]; {
 	case first.State == broker.LeaseLost || again.State == broker.LeaseLost:
 		answer(boundary.ClaimedLost, "the broker applied the ack, but its outcome was %s, then %s", first.State, again.State)
-	case first.State != broker.Unknown, came && again.State.OK():
-		answer(boundary.ClaimedDone, "the ack was in flight when its context ended; its outcome was %s, then %s; the message was redelivered: %t", first.State, again.State, came)
+	case first.State != broker.Unknown, redelivered && again.State.OK():
+		answer(boundary.ClaimedDone, "the ack was in flight when its context ended; its outcome was %s, then %s; the message was redelivered: %t", first.State, again.State, redelivered)
 	case again.State.OK():
 		answer(boundary.ConfirmedAgain, "Unknown when its context ended, %s when repeated", again.State)
 	default:
@@ -274,43 +275,43 @@ func probeAfterReconnect(ctx context.Context, b *bench.Bench) error {
 		return err
 	}
 	defer i.Remove()
-	early, err := throughCut(ctx, b, e, i)
+	early, err := receiveAcrossCut(ctx, b, e, i)
 	if err != nil {
 		return err
 	}
 	o := b.Settle(ctx, e.Rcv, &d, broker.Ack, 0)
-	came := false
+	redelivered := false
 	for n := range early {
-		came = came || early[n].ID == d.ID
+		redelivered = redelivered || early[n].ID == d.ID
 	}
-	if !came {
+	if !redelivered {
 		again, err := b.Redeliveries(ctx, e, b.Target.Lease)
 		if err != nil {
 			return err
 		}
-		came = again[d.ID] > 0
+		redelivered = again[d.ID] > 0
 	}
 	answer := func(a boundary.Answer, format string, args ...any) {
 		b.Answer(boundary.SettleAfterReconnect, a, format, args...)
 	}
 	switch {
-	case o.State.OK() && came:
+	case o.State.OK() && redelivered:
 		answer(boundary.ClaimedDone, "the ack of the old delivery is %s, and the message was redelivered", o.State)
 	case o.State.OK():
 		answer(boundary.TakesEffect, "the ack of the old delivery is %s, and the message was not redelivered", o.State)
-	case o.State == broker.LeaseLost && came:
+	case o.State == broker.LeaseLost && redelivered:
 		answer(boundary.Refused, "the ack of the old delivery is refused (%v), and the message was redelivered", o.Err)
 	case o.State == broker.LeaseLost:
 		answer(boundary.ClaimedLost, "the ack of the old delivery is refused (%v), and the message was never redelivered", o.Err)
 	default:
-		answer(boundary.StaysUnknown, "the ack of the old delivery is %s (%v); the message was redelivered: %t", o.State, o.Err, came)
+		answer(boundary.StaysUnknown, "the ack of the old delivery is %s (%v); the message was redelivered: %t", o.State, o.Err, redelivered)
 	}
 	return nil
 }
 
-// throughCut receives until the connection has been cut and another message has arrived
+// receiveAcrossCut receives until the connection has been cut and another message has arrived
 // over the new one. It returns all deliveries, unsettled.
-func throughCut(ctx context.Context, b *bench.Bench, e bench.Endpoints, i target.Injection) ([]broker.Delivery, error) {
+func receiveAcrossCut(ctx context.Context, b *bench.Bench, e bench.Endpoints, i target.Injection) ([]broker.Delivery, error) {
 	c, err := b.Conn(ctx)
 	if err != nil {
 		return nil, err

@@ -15,7 +15,7 @@ var Probes = []bench.Probe{
 	settleAnswerProbe,
 	settleDurableProbe,
 	settleLostResponseProbe,
-	settleOnItsWayProbe,
+	interruptedAckProbe,
 	settleReplicatedProbe,
 	staleProbe,
 	vendorStaleProbe,

@@ -57,7 +57,7 @@ func probeRebalance(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	done, open, err := takenAway(ctx, b, next)
+	done, open, err := receiveAsNewOwner(ctx, b, next)
 	if err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func probeRebalance(ctx context.Context, b *bench.Bench) error {
 	if err := next.Close(ctx); err != nil {
 		return err
 	}
-	again, err := comeAll(ctx, b, e, open)
+	again, err := collectRedeliveries(ctx, b, e, open)
 	if err != nil {
 		return err
 	}
@@ -82,10 +82,10 @@ func probeRebalance(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// takenAway receives on next, the new owner of some partitions, until nothing more arrives. If
-// next got several partitions, it acks the messages of the first. It returns the IDs that it
-// acked and the IDs that it left unsettled.
-func takenAway(ctx context.Context, b *bench.Bench, next broker.Receiver) (done, open map[string]bool, err error) {
+// receiveAsNewOwner receives on next, the new owner of some partitions, until nothing more
+// arrives. If next got several partitions, it acks the messages of the first. It returns the IDs
+// that it acked and the IDs that it left unsettled.
+func receiveAsNewOwner(ctx context.Context, b *bench.Bench, next broker.Receiver) (done, open map[string]bool, err error) {
 	var got []broker.Delivery
 	within := 3*b.Patience() + 2*b.Target.Session + 5*time.Second
 	for {
@@ -119,9 +119,9 @@ func takenAway(ctx context.Context, b *bench.Bench, next broker.Receiver) (done,
 	return done, open, b.MustAckAll(ctx, next, settle)
 }
 
-// comeAll receives and acks until every ID in open has arrived, allowing time for a rebalance.
-// It then drains the subscription, and returns how often each ID was delivered.
-func comeAll(ctx context.Context, b *bench.Bench, e bench.Endpoints, open map[string]bool) (map[string]int, error) {
+// collectRedeliveries receives and acks until every ID in open has arrived, allowing time for a
+// rebalance. It then drains the subscription, and returns how often each ID was delivered.
+func collectRedeliveries(ctx context.Context, b *bench.Bench, e bench.Endpoints, open map[string]bool) (map[string]int, error) {
 	again := map[string]int{}
 	missing := len(open)
 	within := time.Now().Add(3*b.Patience() + 2*b.Target.Session + 5*time.Second)

@@ -51,7 +51,7 @@ func probeSettleAgain(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	batch, err := partBad(ctx, b, e, &double)
+	batch, err := settleMixedBatch(ctx, b, e, &double)
 	if err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func probeSettleAgain(ctx context.Context, b *bench.Bench) error {
 		return err
 	}
 	answerDouble(b, second, again[double.ID])
-	answerPartBad(b, batch, again)
+	answerBatchPartial(b, batch, again)
 	return nil
 }
 
@@ -109,13 +109,13 @@ func answerDouble(b *bench.Bench, o broker.Outcome, again int) {
 	}
 }
 
-// partBad sends two valid acks and two invalid settlements in one call, and returns all four
-// with their outcomes. One invalid settlement is a nack of spent, a delivery that is already
-// acked. The other is a dead-letter without a dead-letter topic.
+// settleMixedBatch sends two valid acks and two invalid settlements in one call, and returns all
+// four with their outcomes. One invalid settlement is a nack of spent, a delivery that is
+// already acked. The other is a dead-letter without a dead-letter topic.
 //
 // If the broker accepts that dead-letter, a second call sends two acks and a nack whose delay no
 // broker supports. Those are appended to the result.
-func partBad(ctx context.Context, b *bench.Bench, e bench.Endpoints, spent *broker.Delivery) ([]broker.Settlement, error) {
+func settleMixedBatch(ctx context.Context, b *bench.Bench, e bench.Endpoints, spent *broker.Delivery) ([]broker.Settlement, error) {
 	ds, err := b.Hold(ctx, e.Pub, e.Rcv, 3)
 	if err != nil {
 		return nil, err
@@ -136,17 +136,17 @@ func partBad(ctx context.Context, b *bench.Bench, e bench.Endpoints, spent *brok
 	}
 	more, err := settleWithBad(ctx, b, e, []broker.Settlement{
 		{Delivery: &ds[0], Action: broker.Ack},
-		{Delivery: &ds[2], Action: broker.Nack, Delay: farAway},
+		{Delivery: &ds[2], Action: broker.Nack, Delay: impossibleDelay},
 		{Delivery: &ds[1], Action: broker.Ack},
 	})
 	if err == nil && more[1].Outcome.Err == nil {
-		b.Note("This broker accepted both a dead-lettering and a nack with a delay of %s. So the batch had only one invalid settlement, a nack after an ack, which Onceline itself refuses.", farAway)
+		b.Note("This broker accepted both a dead-lettering and a nack with a delay of %s. So the batch had only one invalid settlement, a nack after an ack, which Onceline itself refuses.", impossibleDelay)
 	}
 	return append(s, more...), err
 }
 
-// farAway is a delay that no broker supports.
-const farAway = 1000 * time.Hour
+// impossibleDelay is a delay that no broker supports.
+const impossibleDelay = 1000 * time.Hour
 
 // settleWithBad settles s in one call. It then acks the deliveries whose action was
 // refused, because they are still in flight.
@@ -165,10 +165,10 @@ func settleWithBad(ctx context.Context, b *bench.Bench, e bench.Endpoints, s []b
 	return s, nil
 }
 
-// answerPartBad answers settle.batch.partial from the settlements that settleMixedBatch
+// answerBatchPartial answers settle.batch.partial from the settlements that settleMixedBatch
 // returned. The acks in s are valid, and s[1] is invalid. The broker may accept or refuse the
 // others.
-func answerPartBad(b *bench.Bench, s []broker.Settlement, again map[string]int) {
+func answerBatchPartial(b *bench.Bench, s []broker.Settlement, again map[string]int) {
 	answer := func(a boundary.Answer, format string, args ...any) {
 		b.Answer(boundary.SettleBatchPartial, a, format, args...)
 	}
@@ -180,11 +180,11 @@ func answerPartBad(b *bench.Bench, s []broker.Settlement, again map[string]int) 
 			continue
 		}
 		acks++
-		switch came := again[good.Delivery.ID] > 0; {
-		case came && good.Outcome.State.OK():
+		switch redelivered := again[good.Delivery.ID] > 0; {
+		case redelivered && good.Outcome.State.OK():
 			answer(boundary.ClaimedDone, "the valid ack of %q is %s, and the message was redelivered", good.Delivery.ID, good.Outcome.State)
 			return
-		case came:
+		case redelivered:
 			undone = good
 		case good.Outcome.Err != nil || !good.Outcome.State.OK():
 			smeared = good
@@ -200,15 +200,15 @@ func answerPartBad(b *bench.Bench, s []broker.Settlement, again map[string]int) 
 		answer(boundary.Smeared, "the nack of an already acked delivery is %s (%v), in a batch with valid acks", bad.State, bad.Err)
 	case len(s) == 4:
 		answer(boundary.Exact, "%d acks took effect and are %s; the nack of an already acked delivery is refused, and a dead-lettering is %s",
-			acks, s[0].Outcome.State, told(s[2].Outcome))
+			acks, s[0].Outcome.State, formatOutcome(s[2].Outcome))
 	default:
 		answer(boundary.Exact, "%d acks took effect and are %s; the nack of an already acked delivery is refused, and a nack with a delay of %s is %s",
-			acks, s[0].Outcome.State, farAway, told(s[5].Outcome))
+			acks, s[0].Outcome.State, impossibleDelay, formatOutcome(s[5].Outcome))
 	}
 }
 
-// told formats an outcome for the report.
-func told(o broker.Outcome) string {
+// formatOutcome formats an outcome for the report.
+func formatOutcome(o broker.Outcome) string {
 	if o.Err != nil {
 		return fmt.Sprintf("refused (%v)", o.Err)
 	}

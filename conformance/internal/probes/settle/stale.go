@@ -32,7 +32,7 @@ var staleProbe = bench.Probe{
 // redelivered, the late ack took effect. The nack's outcome shows whether the second
 // consumer could notice.
 func probeStale(ctx context.Context, b *bench.Bench) error {
-	return stale(ctx, b, boundary.SettleStale, boundary.SettleForeign, false)
+	return runLateAck(ctx, b, boundary.SettleStale, boundary.SettleForeign, false)
 }
 
 var vendorStaleProbe = bench.Probe{
@@ -53,21 +53,21 @@ var vendorStaleProbe = bench.Probe{
 // probeVendorStale is like probeStale, but turns off Onceline's check for expired deliveries.
 // The late ack is then sent, and the broker itself decides.
 func probeVendorStale(ctx context.Context, b *bench.Bench) error {
-	return stale(ctx, b, boundary.VendorSettleStale, boundary.VendorSettleForeign, true)
+	return runLateAck(ctx, b, boundary.VendorSettleStale, boundary.VendorSettleForeign, true)
 }
 
-// stale runs the experiment of probeStale and probeVendorStale. id is the claim about the late
+// runLateAck runs the experiment of probeStale and probeVendorStale. id is the claim about the late
 // ack, and foreign is the claim about the current holder's delivery.
-func stale(ctx context.Context, b *bench.Bench, id, foreign boundary.Claim, unfenced bool) error {
+func runLateAck(ctx context.Context, b *bench.Bench, id, foreign boundary.Claim, unfenced bool) error {
 	pub, err := b.SetupPublisher(ctx, b.RelaxLease)
 	if err != nil {
 		return err
 	}
-	late, err := lateConsumer(ctx, b, unfenced)
+	late, err := startLateConsumer(ctx, b, unfenced)
 	if err != nil {
 		return err
 	}
-	holder, held, err := superseded(ctx, b, pub, late)
+	holder, held, err := handOverMessage(ctx, b, pub, late)
 	if err != nil {
 		return err
 	}
@@ -83,12 +83,12 @@ func stale(ctx context.Context, b *bench.Bench, id, foreign boundary.Claim, unfe
 		// A failed nack is a valid result: the holder learns that it has lost the message.
 		b.Note("the holder's nack: %s: %v", nack.State, nack.Err)
 	}
-	came, err := b.Redelivered(ctx, pub, holder, held.ID)
+	redelivered, err := b.Redelivered(ctx, pub, holder, held.ID)
 	if err != nil {
 		return err
 	}
 	switch {
-	case came:
+	case redelivered:
 		b.Answer(foreign, boundary.Kept, "the holder nacked its message after the late ack (%s), and it was redelivered", nack.State)
 	case nack.State.OK():
 		b.Answer(foreign, boundary.TakenUnnoticed, "the holder's nack is %s, but the message was never redelivered, because the late ack had removed it", nack.State)
@@ -96,11 +96,11 @@ func stale(ctx context.Context, b *bench.Bench, id, foreign boundary.Claim, unfe
 		b.Answer(foreign, boundary.TakenTold, "the holder's nack is %s (%v), because the late ack had removed the message", nack.State, nack.Err)
 	}
 	switch {
-	case came && stale.State == broker.LeaseLost:
+	case redelivered && stale.State == broker.LeaseLost:
 		b.Answer(id, boundary.Refused, "the late ack is LeaseLost (%v), and the current holder keeps the message", stale.Err)
-	case came && stale.State == broker.Confirmed:
+	case redelivered && stale.State == broker.Confirmed:
 		b.Answer(id, boundary.ClaimedDone, "the late ack is Confirmed and has no effect: the message was redelivered after its holder's nack")
-	case came:
+	case redelivered:
 		b.Answer(id, boundary.Refused, "the late ack is %s and has no effect: the message was redelivered after its holder's nack", stale.State)
 	default:
 		b.Answer(id, boundary.TakesEffect, "the late ack is %s, and removed the message while another consumer held it", stale.State)
@@ -108,10 +108,10 @@ func stale(ctx context.Context, b *bench.Bench, id, foreign boundary.Claim, unfe
 	return nil
 }
 
-// lateConsumer starts a consumer that will settle too late. If deliveries have a lease, it is
+// startLateConsumer starts a consumer that will settle too late. If deliveries have a lease, it is
 // simulated in this process and only has to wait. Otherwise it is a child process, which can be
 // frozen until its session expires.
-func lateConsumer(ctx context.Context, b *bench.Bench, unfenced bool) (bench.Consumer, error) {
+func startLateConsumer(ctx context.Context, b *bench.Bench, unfenced bool) (bench.Consumer, error) {
 	if b.Target.Lease > 0 {
 		return b.ModelledConsumer(ctx, "the late consumer", unfenced)
 	}
@@ -126,10 +126,10 @@ func takeOver(ctx context.Context, b *bench.Bench, late bench.Consumer, next bro
 	return b.Overtake(ctx, next, b.RelaxedLease(), id)
 }
 
-// superseded publishes a message and lets the consumer late receive it. It then freezes that
+// handOverMessage publishes a message and lets the consumer late receive it. It then freezes that
 // consumer until the message is redelivered to a new receiver. It returns that receiver and its
 // delivery.
-func superseded(ctx context.Context, b *bench.Bench, pub broker.Publisher, late bench.Consumer) (holder broker.Receiver, held broker.Delivery, err error) {
+func handOverMessage(ctx context.Context, b *bench.Bench, pub broker.Publisher, late bench.Consumer) (holder broker.Receiver, held broker.Delivery, err error) {
 	m := b.Message()
 	if _, err := b.MustPublish(ctx, pub, m); err != nil {
 		return nil, held, err

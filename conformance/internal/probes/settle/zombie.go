@@ -32,7 +32,7 @@ func probeBeforeRedelivery(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	late, err := lateConsumer(ctx, b, false)
+	late, err := startLateConsumer(ctx, b, false)
 	if err != nil {
 		return err
 	}
@@ -67,21 +67,21 @@ func probeBeforeRedelivery(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	came := len(ds) > 0 && ds[0].ID == m.ID
+	redelivered := len(ds) > 0 && ds[0].ID == m.ID
 	if len(ds) > 0 {
 		if err := b.MustAck(ctx, next, &ds[0]); err != nil {
 			return err
 		}
 	}
-	if !came {
-		if came, err = b.Redelivered(ctx, pub, next, m.ID); err != nil {
+	if !redelivered {
+		if redelivered, err = b.Redelivered(ctx, pub, next, m.ID); err != nil {
 			return err
 		}
 	}
 	switch lost := o.State == broker.LeaseLost; {
-	case came && (o.State == broker.Confirmed || o.State == broker.Pending):
+	case redelivered && (o.State == broker.Confirmed || o.State == broker.Pending):
 		b.Answer(boundary.SettleStaleBeforeRedelivery, boundary.ClaimedDone, "the late ack is %s, and the message was redelivered", o.State)
-	case came:
+	case redelivered:
 		b.Answer(boundary.SettleStaleBeforeRedelivery, boundary.Refused, "the late ack is %s (%v), and the message went to the next consumer", o.State, o.Err)
 	case lost:
 		b.Answer(boundary.SettleStaleBeforeRedelivery, boundary.ClaimedLost, "the late ack is LeaseLost (%v), and the message was never redelivered", o.Err)
@@ -91,11 +91,12 @@ func probeBeforeRedelivery(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// pausable starts a consumer that the probe can freeze. ok is false if the target allows none.
+// startFreezableConsumer starts a consumer that the probe can freeze. ok is false if the target
+// allows none.
 //
 // Normally the consumer is a child process. If the broker has a manual clock, it runs in this
 // process instead, because a child's lease check wouldn't see that clock advance.
-func pausable(ctx context.Context, b *bench.Bench, name string) (c bench.Consumer, ok bool, err error) {
+func startFreezableConsumer(ctx context.Context, b *bench.Bench, name string) (c bench.Consumer, ok bool, err error) {
 	switch {
 	case b.Instance.Advance != nil:
 		c, err = b.ModelledConsumer(ctx, name, false)
@@ -139,7 +140,7 @@ func probeZombieSettle(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	zombie, ok, err := pausable(ctx, b, "the zombie")
+	zombie, ok, err := startFreezableConsumer(ctx, b, "the zombie")
 	if err != nil {
 		return err
 	}
@@ -148,7 +149,7 @@ func probeZombieSettle(ctx context.Context, b *bench.Bench) error {
 			boundary.FenceZombie, boundary.SettleNackStale, boundary.SettleExtendStale)
 		return nil
 	}
-	holder, held, err := superseded(ctx, b, pub, zombie)
+	holder, held, err := handOverMessage(ctx, b, pub, zombie)
 	if err != nil {
 		return err
 	}
@@ -166,7 +167,7 @@ func probeZombieSettle(ctx context.Context, b *bench.Bench) error {
 		}
 		z := zombieSettle{action: a, outcome: o}
 		if a == broker.Nack {
-			if z.effect, err = handedOutBeside(ctx, b, holder, &held); err != nil {
+			if z.effect, err = redeliveredWhileHeld(ctx, b, holder, &held); err != nil {
 				return err
 			}
 		}
@@ -175,11 +176,11 @@ func probeZombieSettle(ctx context.Context, b *bench.Bench) error {
 	if o := b.Settle(ctx, holder, &held, broker.Nack, 0); !o.State.OK() {
 		b.Note("the holder's nack: %s: %v", o.State, o.Err)
 	}
-	came, err := b.Redelivered(ctx, pub, holder, held.ID)
+	redelivered, err := b.Redelivered(ctx, pub, holder, held.ID)
 	if err != nil {
 		return err
 	}
-	late[2].effect = !came && !late[1].effect
+	late[2].effect = !redelivered && !late[1].effect
 	answerZombie(b, late, errors.Is(live.Err, broker.ErrUnsupported))
 	return nil
 }
@@ -222,7 +223,7 @@ func answerZombie(b *bench.Bench, late []zombieSettle, noExtend bool) {
 // counts as Refused if the settle had no effect, because a protocol without responses can't
 // report a refusal.
 func answerFence(b *bench.Bench, late []zombieSettle, noExtend bool) {
-	var done, untold string
+	var done, unknown string
 	for i, z := range late {
 		switch {
 		case i == 0 && noExtend:
@@ -233,22 +234,22 @@ func answerFence(b *bench.Bench, late []zombieSettle, noExtend bool) {
 		case z.outcome.State == broker.Confirmed || z.outcome.State == broker.Pending:
 			done = z.String()
 		case z.outcome.State == broker.Unknown:
-			untold = z.String()
+			unknown = z.String()
 		}
 	}
 	switch {
 	case done != "":
 		b.Answer(boundary.FenceZombie, boundary.ClaimedDone, "the frozen consumer's %s and has no effect", done)
-	case untold != "":
-		b.Answer(boundary.FenceZombie, boundary.StaysUnknown, "the frozen consumer's %s and has no effect", untold)
+	case unknown != "":
+		b.Answer(boundary.FenceZombie, boundary.StaysUnknown, "the frozen consumer's %s and has no effect", unknown)
 	default:
 		b.Answer(boundary.FenceZombie, boundary.Refused, "the frozen consumer's %s, its %s; the new holder kept the message throughout", late[1], late[2])
 	}
 }
 
-// handedOutBeside reports whether held's message is delivered again while its lease is
+// redeliveredWhileHeld reports whether held's message is delivered again while its lease is
 // still valid.
-func handedOutBeside(ctx context.Context, b *bench.Bench, r broker.Receiver, held *broker.Delivery) (bool, error) {
+func redeliveredWhileHeld(ctx context.Context, b *bench.Bench, r broker.Receiver, held *broker.Delivery) (bool, error) {
 	ds, err := b.Receive(ctx, r, 1, min(b.Patience()/4, 500*time.Millisecond))
 	if err != nil || len(ds) == 0 {
 		return false, err

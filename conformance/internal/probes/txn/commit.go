@@ -46,20 +46,20 @@ var txnCommitProbe = bench.Probe{
 // another. It cancels both calls, resolves their outcomes, and counts the outputs.
 func probeTxnCommit(ctx context.Context, b *bench.Bench) error {
 	id := boundary.TxnCommitUnknown
-	c, _, ok, err := txnConn(ctx, b, "look", id)
+	c, _, ok, err := connectWithTransactor(ctx, b, "look", id)
 	if !ok {
 		return err
 	}
-	s, err := newStage(ctx, b, c)
+	s, err := newTxnOutput(ctx, b, c)
 	if err != nil {
 		return err
 	}
 	rank := []boundary.Answer{boundary.ClaimedDone, boundary.ClaimedLost, boundary.StaysUnknown, boundary.Resolved}
-	worst, said := boundary.Resolved, ""
+	worst, reason := boundary.Resolved, ""
 	var tried []lostCommit
 	for _, kind := range []target.FaultKind{target.LoseResponse, target.LoseRequest} {
 		l, err := loseCommit(ctx, b, s, kind)
-		if errors.Is(err, broker.ErrUnsupported) || errors.Is(err, errNoTransactionsHere) {
+		if errors.Is(err, broker.ErrUnsupported) || errors.Is(err, errEntityWithoutTxn) {
 			b.NotVerifiable(id, "%v", err)
 			return nil
 		}
@@ -68,13 +68,13 @@ func probeTxnCommit(ctx context.Context, b *bench.Bench) error {
 		}
 		tried = append(tried, l)
 	}
-	var there []string
+	var committed []string
 	for _, l := range tried {
 		if l.end.State == broker.Confirmed {
-			there = append(there, l.m.ID)
+			committed = append(committed, l.m.ID)
 		}
 	}
-	copies, err := copiesOf(ctx, b, s, there...)
+	copies, err := copiesOf(ctx, b, s, committed...)
 	if err != nil {
 		return err
 	}
@@ -94,9 +94,9 @@ func probeTxnCommit(ctx context.Context, b *bench.Bench) error {
 		if slices.Index(rank, answer) < slices.Index(rank, worst) {
 			worst = answer
 		}
-		said += fmt.Sprintf("; %s: first %s, finally %s, and its output is stored %s", l.kind, l.first, saidOf(l.end, l.end.Err), bench.Often(n))
+		reason += fmt.Sprintf("; %s: first %s, finally %s, and its output is stored %s", l.kind, l.first, formatOutcome(l.end, l.end.Err), bench.FormatTimes(n))
 	}
-	b.Answer(id, worst, "%s", said[2:])
+	b.Answer(id, worst, "%s", reason[2:])
 	return nil
 }
 
@@ -110,13 +110,13 @@ type lostCommit struct {
 
 // loseCommit commits one message under a fault, on its own connection, and then resolves
 // the outcome.
-func loseCommit(ctx context.Context, b *bench.Bench, s txnStage, kind target.FaultKind) (l lostCommit, err error) {
+func loseCommit(ctx context.Context, b *bench.Bench, s txnOutput, kind target.FaultKind) (l lostCommit, err error) {
 	l.kind, l.m = kind, b.Message()
 	c, err := b.Conn(ctx)
 	if err != nil {
 		return l, err
 	}
-	x, err := transactor(ctx, b, c, string(kind))
+	x, err := openTransactor(ctx, b, c, string(kind))
 	if err != nil {
 		return l, err
 	}
@@ -137,7 +137,7 @@ func loseCommit(ctx context.Context, b *bench.Bench, s txnStage, kind target.Fau
 	try, cancel := context.WithCancel(ctx)
 	defer cancel()
 	ended := make(chan broker.Outcome, 1)
-	go func() { ended <- commitNow(try, b, tx) }()
+	go func() { ended <- commitLocked(try, b, tx) }()
 	if kind == target.LoseResponse {
 		err = b.Applied(ctx, i)
 	} else {
@@ -148,7 +148,7 @@ func loseCommit(ctx context.Context, b *bench.Bench, s txnStage, kind target.Fau
 	l.end = <-ended
 	l.first = l.end.State.String()
 	if err != nil {
-		return l, fmt.Errorf("%w; the commit returned %s", err, saidOf(l.end, l.end.Err))
+		return l, fmt.Errorf("%w; the commit returned %s", err, formatOutcome(l.end, l.end.Err))
 	}
 	i.Remove()
 	return l, resolve(ctx, b, x, tx, &l)
@@ -165,7 +165,7 @@ func resolve(ctx context.Context, b *bench.Bench, x broker.Transactor, tx broker
 		try, cancel := context.WithTimeout(ctx, bench.AnswerWithin)
 		o, err := tx.Resolve(try)
 		cancel()
-		b.History.Add(report.Broker, "resolve", l.m.ID, "%s", saidOf(o, err))
+		b.History.Add(report.Broker, "resolve", l.m.ID, "%s", formatOutcome(o, err))
 		o.Err = err
 		l.end = o
 		if !x.Scope().Resolves || time.Now().After(end) || o.State == broker.Unknown && !sleep.For(ctx, 50*time.Millisecond) {
@@ -175,8 +175,8 @@ func resolve(ctx context.Context, b *bench.Bench, x broker.Transactor, tx broker
 	return context.Cause(ctx)
 }
 
-// txnTime is the transaction timeout that probeTxnTimeout requests.
-const txnTime = time.Second
+// txnTimeout is the transaction timeout that probeTxnTimeout requests.
+const txnTimeout = time.Second
 
 var txnTimeoutProbe = bench.Probe{
 	Name: "txn-timeout", Run: probeTxnTimeout,
@@ -196,44 +196,44 @@ var txnTimeoutProbe = bench.Probe{
 // has arrived and the timeout has passed, the probe commits and counts the output.
 func probeTxnTimeout(ctx context.Context, b *bench.Bench) error {
 	id := boundary.TxnTimeout
-	c, _, ok, err := txnConn(ctx, b, "look", id)
+	c, _, ok, err := connectWithTransactor(ctx, b, "look", id)
 	if !ok {
 		return err
 	}
-	x, err := transactor(ctx, b, c, "x", broker.TransactionTimeout(txnTime))
+	x, err := openTransactor(ctx, b, c, "x", broker.TransactionTimeout(txnTimeout))
 	if errors.Is(err, broker.ErrUnsupported) {
-		b.Answer(id, boundary.Unsupported, "requesting a timeout of %s: %v", txnTime, err)
+		b.Answer(id, boundary.Unsupported, "requesting a timeout of %s: %v", txnTimeout, err)
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	s, err := newStage(ctx, b, c)
+	s, err := newTxnOutput(ctx, b, c)
 	if err != nil {
 		return err
 	}
-	m, behind := b.Message(), b.Message()
-	m.Key, behind.Key = "k", "k"
+	m, later := b.Message(), b.Message()
+	m.Key, later.Key = "k", "k"
 	begun := b.Now()
 	tx, err := x.Begin(ctx)
 	if err != nil {
 		return err
 	}
 	if err := publishIn(ctx, b, tx, s.out.Topic, m); err != nil {
-		if errors.Is(err, errNoTransactionsHere) {
+		if errors.Is(err, errEntityWithoutTxn) {
 			b.Skip(err.Error(), id)
 			err = nil
 		}
 		return errors.Join(err, tx.Abort(ctx))
 	}
-	if _, err := b.MustPublish(ctx, s.pub, behind); err != nil {
+	if _, err := b.MustPublish(ctx, s.pub, later); err != nil {
 		return err
 	}
-	waited, early, err := untilBehind(ctx, b, s, behind.ID, begun)
+	waited, early, err := awaitMessageAfterTxn(ctx, b, s, later.ID, begun)
 	if err != nil {
 		return err
 	}
-	if left := txnTime + bench.Slack(txnTime) - b.Now().Sub(begun); left > 0 {
+	if left := txnTimeout + bench.Slack(txnTimeout) - b.Now().Sub(begun); left > 0 {
 		if err := b.Wait(ctx, left); err != nil {
 			return err
 		}
@@ -244,28 +244,28 @@ func probeTxnTimeout(ctx context.Context, b *bench.Bench) error {
 		return err
 	}
 	n := copies[m.ID] + early
-	said := fmt.Sprintf("the timeout was %s; a message published after the transaction arrived %s after its start; the commit then returned %s, and the output is stored %s", txnTime, waited.Round(10*time.Millisecond), saidOf(o, o.Err), bench.Often(n))
+	reason := fmt.Sprintf("the timeout was %s; a message published after the transaction arrived %s after its start; the commit then returned %s, and the output is stored %s", txnTimeout, waited.Round(10*time.Millisecond), formatOutcome(o, o.Err), bench.FormatTimes(n))
 	switch {
 	case o.State == broker.Confirmed && n > 0:
-		b.Answer(id, boundary.Ignored, "%s", said)
+		b.Answer(id, boundary.Ignored, "%s", reason)
 	case o.State == broker.Confirmed:
-		b.Answer(id, boundary.ClaimedDone, "%s", said)
+		b.Answer(id, boundary.ClaimedDone, "%s", reason)
 	case o.State != broker.LeaseLost:
-		return fmt.Errorf("the commit's outcome is neither Confirmed nor LeaseLost: %s", said)
+		return fmt.Errorf("the commit's outcome is neither Confirmed nor LeaseLost: %s", reason)
 	case n > 0:
-		b.Answer(id, boundary.ClaimedLost, "%s", said)
+		b.Answer(id, boundary.ClaimedLost, "%s", reason)
 	default:
-		b.Answer(id, boundary.AbortedTold, "%s", said)
+		b.Answer(id, boundary.AbortedTold, "%s", reason)
 	}
 	return nil
 }
 
-// untilBehind receives until the message id, which follows the open transaction, has
+// awaitMessageAfterTxn receives until the message id, which follows the open transaction, has
 // arrived. It returns the time since the transaction began, and how many of the
 // transaction's messages arrived first.
-func untilBehind(ctx context.Context, b *bench.Bench, s txnStage, id string, begun time.Time) (waited time.Duration, early int, err error) {
+func awaitMessageAfterTxn(ctx context.Context, b *bench.Bench, s txnOutput, id string, begun time.Time) (waited time.Duration, early int, err error) {
 	// A broker may check for expired transactions only periodically.
-	ds, err := b.Receive(ctx, s.rcv, 1, txnTime+15*time.Second+b.LongWait())
+	ds, err := b.Receive(ctx, s.rcv, 1, txnTimeout+15*time.Second+b.LongWait())
 	for ; err == nil && len(ds) > 0; ds, err = b.Receive(ctx, s.rcv, 1, b.LongWait()) {
 		if err := b.MustAck(ctx, s.rcv, &ds[0]); err != nil {
 			return 0, 0, err

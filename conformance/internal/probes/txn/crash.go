@@ -53,7 +53,7 @@ var txnCrashProbe = bench.Probe{
 // which aborts the open transactions. The probe then counts the outputs and the redelivered
 // inputs.
 func probeTxnCrash(ctx context.Context, b *bench.Bench) error {
-	c, s, scope, err := txnVictim(ctx, b, boundary.TxnAtomic)
+	c, s, scope, err := setupCrashProbe(ctx, b, boundary.TxnAtomic)
 	if c == nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func probeTxnCrash(ctx context.Context, b *bench.Bench) error {
 		return err
 	}
 	defer h.End()
-	if err := bringAll(ctx, b, h, cases); err != nil {
+	if err := runAllToStep(ctx, b, h, cases); err != nil {
 		return err
 	}
 	if err := killAtSteps(ctx, b, h, cases); err != nil {
@@ -76,7 +76,7 @@ func probeTxnCrash(ctx context.Context, b *bench.Bench) error {
 		}
 		return err
 	}
-	if err := succeed(ctx, b, c, cases); err != nil {
+	if err := recoverAsSuccessor(ctx, b, c, cases); err != nil {
 		return err
 	}
 	if err := countCases(ctx, b, c, s, cases); err != nil {
@@ -102,7 +102,7 @@ var txnZombieProbe = bench.Probe{
 // It freezes a process during a transaction. A successor opens a transactor with the same ID and
 // commits its own transaction. The first process is then thawed and tries to commit.
 func probeTxnZombie(ctx context.Context, b *bench.Bench) error {
-	c, s, _, err := txnVictim(ctx, b, boundary.TxnZombie)
+	c, s, _, err := setupCrashProbe(ctx, b, boundary.TxnZombie)
 	if c == nil {
 		return err
 	}
@@ -112,11 +112,11 @@ func probeTxnZombie(ctx context.Context, b *bench.Bench) error {
 	}
 	defer h.End()
 	of := worker.TxnOrder{ID: txnID(b, "zombie"), Out: s.out.Topic, Outputs: []string{b.ID()}, Key: b.Target.Key, Step: worker.TxnPublished}
-	if err := bringAll(ctx, b, h, []*txnCase{{TxnOrder: of}}); err != nil {
+	if err := runAllToStep(ctx, b, h, []*txnCase{{TxnOrder: of}}); err != nil {
 		return err
 	}
 	next := b.ID()
-	o, err := overtakeTxn(ctx, b, h, s, of, next)
+	o, err := replaceFrozenHolder(ctx, b, h, s, of, next)
 	if err != nil {
 		return err
 	}
@@ -128,23 +128,24 @@ func probeTxnZombie(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// txnVictim sets up a probe that kills or freezes a process during a transaction. It returns a
-// connection, the output entity and the scope of the broker's transactions. The connection is
-// nil on error, or if the claim can't be tested and its finding is already recorded.
-func txnVictim(ctx context.Context, b *bench.Bench, id boundary.Claim) (broker.Conn, txnStage, broker.Scope, error) {
-	c, x, ok, err := txnConn(ctx, b, "look", id)
+// setupCrashProbe sets up a probe that kills or freezes a process during a transaction. It
+// returns a connection, the output entity and the scope of the broker's transactions. The
+// connection is nil on error, or if the claim can't be tested and its finding is already
+// recorded.
+func setupCrashProbe(ctx context.Context, b *bench.Bench, id boundary.Claim) (broker.Conn, txnOutput, broker.Scope, error) {
+	c, x, ok, err := connectWithTransactor(ctx, b, "look", id)
 	if !ok {
-		return nil, txnStage{}, broker.Scope{}, err
+		return nil, txnOutput{}, broker.Scope{}, err
 	}
 	if !b.CanCrash() {
 		b.NotVerifiable(id, "instances can't be killed or frozen here: the instance has no URL, or the program doesn't call RunIfWorker")
-		return nil, txnStage{}, broker.Scope{}, nil
+		return nil, txnOutput{}, broker.Scope{}, nil
 	}
-	s, err := newStage(ctx, b, c)
+	s, err := newTxnOutput(ctx, b, c)
 	if err == nil {
-		err = takesTransactions(ctx, b, x, s)
+		err = checkEntitySupportsTxn(ctx, b, x, s)
 	}
-	if errors.Is(err, errNoTransactionsHere) {
+	if errors.Is(err, errEntityWithoutTxn) {
 		b.NotVerifiable(id, "%v", err)
 		return nil, s, broker.Scope{}, nil
 	}
@@ -154,8 +155,8 @@ func txnVictim(ctx context.Context, b *bench.Bench, id boundary.Claim) (broker.C
 	return c, s, x.Scope(), nil
 }
 
-// takesTransactions checks that the output entity accepts a transactional publish.
-func takesTransactions(ctx context.Context, b *bench.Bench, x broker.Transactor, s txnStage) error {
+// checkEntitySupportsTxn checks that the output entity accepts a transactional publish.
+func checkEntitySupportsTxn(ctx context.Context, b *bench.Bench, x broker.Transactor, s txnOutput) error {
 	tx, err := x.Begin(ctx)
 	if err != nil {
 		return err
@@ -165,7 +166,7 @@ func takesTransactions(ctx context.Context, b *bench.Bench, x broker.Transactor,
 
 // txnCases returns a case for each step at which this broker's transactions can be interrupted.
 // The cases have input messages if a transaction can include acks.
-func txnCases(ctx context.Context, b *bench.Bench, c broker.Conn, scope broker.Scope, s txnStage) ([]*txnCase, error) {
+func txnCases(ctx context.Context, b *bench.Bench, c broker.Conn, scope broker.Scope, s txnOutput) ([]*txnCase, error) {
 	all := []*txnCase{
 		{what: "killed after publishing its outputs", TxnOrder: worker.TxnOrder{Step: worker.TxnPublished}},
 		{what: "killed after sending a commit that never arrived", lose: target.LoseRequest},
@@ -209,18 +210,18 @@ func txnCases(ctx context.Context, b *bench.Bench, c broker.Conn, scope broker.S
 	return all, nil
 }
 
-// bringAll makes the holder run each transaction up to its step.
-func bringAll(ctx context.Context, b *bench.Bench, h holder, cases []*txnCase) error {
+// runAllToStep makes the holder run each transaction up to its step.
+func runAllToStep(ctx context.Context, b *bench.Bench, h holder, cases []*txnCase) error {
 	var orders []worker.TxnOrder
 	for _, k := range cases {
 		orders = append(orders, k.TxnOrder)
 	}
-	held, err := h.bring(ctx, orders)
+	held, err := h.runToStep(ctx, orders)
 	if err != nil {
 		return err
 	}
 	if len(held) != len(orders) {
-		return fmt.Errorf("the instance holds %s, not %d", bench.Amount(len(held), "transaction", "transactions"), len(orders))
+		return fmt.Errorf("the instance holds %s, not %d", bench.FormatCount(len(held), "transaction", "transactions"), len(orders))
 	}
 	for i, k := range cases {
 		k.inputs, k.token = held[i].Inputs, held[i].Token
@@ -229,9 +230,9 @@ func bringAll(ctx context.Context, b *bench.Bench, h holder, cases []*txnCase) e
 	return nil
 }
 
-// overtakeTxn freezes the holder, commits another transaction under the same ID, and
+// replaceFrozenHolder freezes the holder, commits another transaction under the same ID, and
 // thaws the holder. It returns the outcome of the holder's own commit.
-func overtakeTxn(ctx context.Context, b *bench.Bench, h holder, s txnStage, of worker.TxnOrder, next string) (broker.Outcome, error) {
+func replaceFrozenHolder(ctx context.Context, b *bench.Bench, h holder, s txnOutput, of worker.TxnOrder, next string) (broker.Outcome, error) {
 	h.Freeze()
 	err := func() error {
 		c, err := b.Conn(ctx)
@@ -258,12 +259,12 @@ func overtakeTxn(ctx context.Context, b *bench.Bench, h holder, s txnStage, of w
 	b.Commits.RLock()
 	defer b.Commits.RUnlock()
 	o, err := h.commit(ctx, of.ID)
-	b.History.Add(report.Broker, "commit", "", "by the instance that was frozen: %s", saidOf(o, o.Err))
+	b.History.Add(report.Broker, "commit", "", "by the instance that was frozen: %s", formatOutcome(o, o.Err))
 	return o, err
 }
 
 func answerTxnZombie(b *bench.Bench, o broker.Outcome, n, next int) {
-	said := fmt.Sprintf("the frozen instance's commit returned %s; its output is stored %s, and its successor's %s", saidOf(o, o.Err), bench.Often(n), bench.Often(next))
+	reason := fmt.Sprintf("the frozen instance's commit returned %s; its output is stored %s, and its successor's %s", formatOutcome(o, o.Err), bench.FormatTimes(n), bench.FormatTimes(next))
 	answer := boundary.Refused
 	switch {
 	case o.State == broker.Confirmed && n > 0:
@@ -274,12 +275,12 @@ func answerTxnZombie(b *bench.Bench, o broker.Outcome, n, next int) {
 		answer = boundary.ClaimedLost
 	case o.State == broker.Unknown && b.Target.Boundary.Entries[boundary.TxnZombie].Declared == boundary.TakesEffect:
 		// A frozen process sends no heartbeats. Losing its connection is not fencing.
-		b.NotVerifiable(boundary.TxnZombie, "the frozen instance got no response from the broker: %s", said)
+		b.NotVerifiable(boundary.TxnZombie, "the frozen instance got no response from the broker: %s", reason)
 		return
 	case o.State != broker.LeaseLost || !errors.Is(o.Err, broker.ErrFenced):
 		answer = boundary.RefusedOtherwise
 	}
-	b.Answer(boundary.TxnZombie, answer, "%s", said)
+	b.Answer(boundary.TxnZombie, answer, "%s", reason)
 }
 
 // killAtSteps starts the commits of the cases that lose a request or a response. Once their
@@ -314,14 +315,14 @@ func killAtSteps(ctx context.Context, b *bench.Bench, h holder, cases []*txnCase
 	return nil
 }
 
-// succeed does what the replacement of the killed process would do. It commits the prepared
-// transactions by their tokens. It then opens a transactor for each ID, which aborts the
-// transactions that are still open.
-func succeed(ctx context.Context, b *bench.Bench, c broker.Conn, cases []*txnCase) error {
+// recoverAsSuccessor does what the replacement of the killed process would do. It commits the
+// prepared transactions by their tokens. It then opens a transactor for each ID, which aborts
+// the transactions that are still open.
+func recoverAsSuccessor(ctx context.Context, b *bench.Bench, c broker.Conn, cases []*txnCase) error {
 	for _, k := range cases {
 		if k.token != nil {
 			o, err := broker.RecoverTransaction(ctx, c, k.token, true)
-			b.History.Add(report.Broker, "recover", "", "%s: %s", k.ID, saidOf(o, err))
+			b.History.Add(report.Broker, "recover", "", "%s: %s", k.ID, formatOutcome(o, err))
 			if err != nil {
 				return fmt.Errorf("recover %s: %w", k.ID, err)
 			}
@@ -332,7 +333,7 @@ func succeed(ctx context.Context, b *bench.Bench, c broker.Conn, cases []*txnCas
 	for i, k := range cases {
 		all.Go(func() {
 			_, err := broker.OpenTransactor(ctx, c, k.ID)
-			b.History.Add(report.Producer, "open transactor", "", "%s by its next instance: %s", k.ID, orSo(err))
+			b.History.Add(report.Producer, "open transactor", "", "%s by its next instance: %s", k.ID, describeResult(err))
 			errs[i] = err
 		})
 	}
@@ -341,7 +342,7 @@ func succeed(ctx context.Context, b *bench.Bench, c broker.Conn, cases []*txnCas
 }
 
 // countCases counts the stored outputs and the redelivered inputs.
-func countCases(ctx context.Context, b *bench.Bench, c broker.Conn, s txnStage, cases []*txnCase) error {
+func countCases(ctx context.Context, b *bench.Bench, c broker.Conn, s txnOutput, cases []*txnCase) error {
 	var expected []string
 	for _, k := range cases {
 		if k.done {
@@ -384,7 +385,7 @@ func countInputs(ctx context.Context, b *bench.Bench, c broker.Conn, k *txnCase)
 	if !k.done {
 		expected = k.inputs
 	}
-	k.inCopies, err = copiesOf(ctx, b, txnStage{pub: p, rcv: r}, expected...)
+	k.inCopies, err = copiesOf(ctx, b, txnOutput{pub: p, rcv: r}, expected...)
 	return err
 }
 
@@ -408,12 +409,12 @@ func answerAtomic(b *bench.Bench, cases []*txnCase) {
 		case (twice || !all && !none || all != k.done) && answer != boundary.Lost:
 			answer = boundary.InPart
 		}
-		line := fmt.Sprintf("%s: %d of %s are stored", k.what, outs, bench.Amount(len(k.Outputs), "output", "outputs"))
+		line := fmt.Sprintf("%s: %d of %s are stored", k.what, outs, bench.FormatCount(len(k.Outputs), "output", "outputs"))
 		if twice {
 			line += ", not all exactly once"
 		}
 		if k.In != "" {
-			line += fmt.Sprintf(", %d of %s are redelivered", ins, bench.Amount(len(k.inputs), "input", "inputs"))
+			line += fmt.Sprintf(", %d of %s are redelivered", ins, bench.FormatCount(len(k.inputs), "input", "inputs"))
 		}
 		lines = append(lines, line)
 	}

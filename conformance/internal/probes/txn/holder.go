@@ -15,7 +15,7 @@ import (
 // holder is a process, real or simulated, that keeps transactions open and can be killed or
 // frozen.
 type holder interface {
-	bring(ctx context.Context, orders []worker.TxnOrder) ([]worker.TxnHeld, error)
+	runToStep(ctx context.Context, orders []worker.TxnOrder) ([]worker.TxnHeld, error)
 	commit(ctx context.Context, id string) (broker.Outcome, error)
 	beginCommit(ctx context.Context, id string) error
 	Kill()
@@ -36,7 +36,7 @@ func newHolder(ctx context.Context, b *bench.Bench, name string) (holder, error)
 	}
 	b.Note("%s is simulated in the suite's own process. Killing or freezing it only means that the probe stops using it.", name)
 	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	m := &modelledHolder{bench: b, name: name, life: life, cancel: cancel}
+	m := &simulatedHolder{bench: b, name: name, life: life, cancel: cancel}
 	m.of = &worker.TxnHolder{Open: map[string]broker.Transaction{}, Connect: b.Conn}
 	return m, nil
 }
@@ -44,7 +44,7 @@ func newHolder(ctx context.Context, b *bench.Bench, name string) (holder, error)
 // processHolder is a holder in a child process.
 type processHolder struct{ *bench.Process }
 
-func (p processHolder) bring(ctx context.Context, orders []worker.TxnOrder) ([]worker.TxnHeld, error) {
+func (p processHolder) runToStep(ctx context.Context, orders []worker.TxnOrder) ([]worker.TxnHeld, error) {
 	text, err := json.Marshal(orders)
 	if err != nil {
 		return nil, err
@@ -66,9 +66,9 @@ func (p processHolder) beginCommit(ctx context.Context, id string) error {
 	return err
 }
 
-// modelledHolder simulates a holder in this process. Killing or freezing it only means that the
+// simulatedHolder simulates a holder in this process. Killing or freezing it only means that the
 // probe stops using it.
-type modelledHolder struct {
+type simulatedHolder struct {
 	bench  *bench.Bench
 	name   string
 	of     *worker.TxnHolder
@@ -77,33 +77,33 @@ type modelledHolder struct {
 	busy   sync.WaitGroup
 }
 
-func (m *modelledHolder) bring(ctx context.Context, orders []worker.TxnOrder) ([]worker.TxnHeld, error) {
+func (m *simulatedHolder) runToStep(ctx context.Context, orders []worker.TxnOrder) ([]worker.TxnHeld, error) {
 	return m.of.Bring(ctx, orders)
 }
 
-func (m *modelledHolder) commit(ctx context.Context, id string) (broker.Outcome, error) {
+func (m *simulatedHolder) commit(ctx context.Context, id string) (broker.Outcome, error) {
 	return m.of.Commit(ctx, id)
 }
 
-func (m *modelledHolder) beginCommit(_ context.Context, id string) error {
+func (m *simulatedHolder) beginCommit(_ context.Context, id string) error {
 	m.busy.Go(func() { _, _ = m.of.Commit(m.life, id) }) // the holder is killed before the response arrives
 	return nil
 }
 
-func (m *modelledHolder) Kill() {
-	m.stopped("kill")
+func (m *simulatedHolder) Kill() {
+	m.recordSignal("kill")
 	m.End()
 }
 
-func (m *modelledHolder) End() {
+func (m *simulatedHolder) End() {
 	m.cancel()
 	m.busy.Wait()
 }
 
-func (m *modelledHolder) Freeze() { m.stopped("freeze") }
+func (m *simulatedHolder) Freeze() { m.recordSignal("freeze") }
 
-func (m *modelledHolder) Thaw() { m.stopped("thaw") }
+func (m *simulatedHolder) Thaw() { m.recordSignal("thaw") }
 
-func (m *modelledHolder) stopped(how string) {
+func (m *simulatedHolder) recordSignal(how string) {
 	m.bench.History.Add(report.Consumer, how, "", "%s, modelled", m.name)
 }

@@ -16,28 +16,28 @@ import (
 	"github.com/onceline/onceline/conformance/target"
 )
 
-// glimpse is how long to wait for output from an open transaction, which should not arrive. It
-// can be short, because a broker that delivers uncommitted messages does so at once, and a later
-// check catches them too.
-const glimpse = 300 * time.Millisecond
+// uncommittedWait is how long to wait for output from an open transaction, which should not
+// arrive. It can be short, because a broker that delivers uncommitted messages does so at once,
+// and a later check catches them too.
+const uncommittedWait = 300 * time.Millisecond
 
-// txnPlay holds the state and the observations of probeTxn.
-type txnPlay struct {
-	txnStage
-	in       broker.Entity
-	inputs   broker.Receiver
-	ms       []broker.Message // the inputs; the first attempt handles two, and the third follows them
-	o1, o2   broker.Message   // o1 is published to the output topic, and o2 to the input topic
-	two      bool             // one transaction can publish to both topics
-	settles  bool             // a transaction can include acks
-	seen     []string         // uncommitted outputs that were delivered
-	again    []string         // the inputs delivered after the abort, in order
-	late     boundary.Answer  // the answer if the inputs weren't redelivered at once
-	held     []broker.Delivery
-	o1Copies int
-	o2Copies int
-	undone   bool     // an input was redelivered although its ack was committed
-	rows     []string // the IDs of the database rows that the attempts wrote for the first input
+// txnRun holds the state and the observations of probeTxn.
+type txnRun struct {
+	txnOutput
+	in        broker.Entity
+	inputs    broker.Receiver
+	ms        []broker.Message // the inputs; the first attempt handles two, and the third follows them
+	o1, o2    broker.Message   // o1 is published to the output topic, and o2 to the input topic
+	twoTopics bool             // one transaction can publish to both topics
+	settles   bool             // a transaction can include acks
+	seen      []string         // uncommitted outputs that were delivered
+	again     []string         // the inputs delivered after the abort, in order
+	late      boundary.Answer  // the answer if the inputs weren't redelivered at once
+	held      []broker.Delivery
+	o1Copies  int
+	o2Copies  int
+	undone    bool     // an input was redelivered although its ack was committed
+	rows      []string // the IDs of the database rows that the attempts wrote for the first input
 }
 
 var txnProbe = bench.Probe{
@@ -77,25 +77,25 @@ var txnProbe = bench.Probe{
 // can't include acks, it nacks the inputs after the abort.
 func probeTxn(ctx context.Context, b *bench.Bench) error {
 	ids := []boundary.Claim{boundary.TxnScope, boundary.TxnReadUncommitted, boundary.TxnExternalEffect, boundary.TxnRewind}
-	c, x, ok, err := txnConn(ctx, b, "x", ids...)
+	c, x, ok, err := connectWithTransactor(ctx, b, "x", ids...)
 	if !ok {
 		return err
 	}
-	beside, err := b.OpenStores(ctx, target.Inbox, false) // before any lease begins, because a database may have to start
+	noStore, err := b.OpenStores(ctx, target.Inbox, false) // before any lease begins, because a database may have to start
 	if err != nil {
 		return err
 	}
-	p, err := newPlay(ctx, b, c)
+	p, err := newTxnRun(ctx, b, c)
 	if err != nil {
 		return err
 	}
-	err = playAborted(ctx, b, x, p)
-	if errors.Is(err, errNoTransactionsHere) {
+	err = runAbortedAttempt(ctx, b, x, p)
+	if errors.Is(err, errEntityWithoutTxn) {
 		b.Skip(err.Error(), ids...)
 		return nil
 	}
 	if err == nil {
-		err = playCommitted(ctx, b, x, p)
+		err = runCommittedAttempt(ctx, b, x, p)
 	}
 	if err != nil {
 		return err
@@ -107,15 +107,15 @@ func probeTxn(ctx context.Context, b *bench.Bench) error {
 	} else {
 		b.Answer(boundary.TxnReadUncommitted, boundary.CommittedAlone, "the reader got nothing while the transaction was open or after its abort, and got the output after the commit")
 	}
-	return answerExternal(ctx, b, p, beside)
+	return answerExternal(ctx, b, p, noStore)
 }
 
-func newPlay(ctx context.Context, b *bench.Bench, c broker.Conn) (*txnPlay, error) {
-	s, err := newStage(ctx, b, c)
+func newTxnRun(ctx context.Context, b *bench.Bench, c broker.Conn) (*txnRun, error) {
+	s, err := newTxnOutput(ctx, b, c)
 	if err != nil {
 		return nil, err
 	}
-	p := &txnPlay{txnStage: s, ms: b.Messages(3), o1: b.Message(), o2: b.Message()}
+	p := &txnRun{txnOutput: s, ms: b.Messages(3), o1: b.Message(), o2: b.Message()}
 	for _, m := range []*broker.Message{&p.ms[0], &p.ms[1], &p.ms[2], &p.o1, &p.o2} {
 		m.Key = "k" // one key keeps them in one partition
 	}
@@ -145,9 +145,9 @@ func newPlay(ctx context.Context, b *bench.Bench, c broker.Conn) (*txnPlay, erro
 	return p, nil
 }
 
-// work does what a handler would do during the transaction tx. It writes a database row for each
-// input, publishes to two topics if the transaction allows that, and acks the inputs.
-func work(ctx context.Context, b *bench.Bench, tx broker.Transaction, p *txnPlay, who string) error {
+// handleInputs does what a handler would do during the transaction tx. It writes a database row
+// for each input, publishes to two topics if the transaction allows that, and acks the inputs.
+func handleInputs(ctx context.Context, b *bench.Bench, tx broker.Transaction, p *txnRun, who string) error {
 	for i := range p.held {
 		if err := b.ApplyEffect(ctx, &p.held[i], who); err != nil {
 			return err
@@ -162,8 +162,8 @@ func work(ctx context.Context, b *bench.Bench, tx broker.Transaction, p *txnPlay
 		return err
 	}
 	err := publishIn(ctx, b, tx, p.in.Topic, p.o2)
-	p.two = err == nil
-	if err != nil && !errors.Is(err, broker.ErrInvalid) && !errors.Is(err, errNoTransactionsHere) {
+	p.twoTopics = err == nil
+	if err != nil && !errors.Is(err, broker.ErrInvalid) && !errors.Is(err, errEntityWithoutTxn) {
 		return err
 	}
 	ss := make([]broker.Settlement, len(p.held))
@@ -175,13 +175,13 @@ func work(ctx context.Context, b *bench.Bench, tx broker.Transaction, p *txnPlay
 	if err != nil && !errors.Is(err, broker.ErrUnsupported) {
 		return fmt.Errorf("settle in a transaction: %w", err)
 	}
-	b.History.Add(report.Consumer, "settle in transaction", "", "%s: %v", bench.Amount(len(ss), "input", "inputs"), orSo(err))
+	b.History.Add(report.Consumer, "settle in transaction", "", "%s: %v", bench.FormatCount(len(ss), "input", "inputs"), describeResult(err))
 	return nil
 }
 
 // writeRow writes a database row for input d, if a database is available. It uses a different
 // message ID for each attempt, so that the inbox doesn't deduplicate the write.
-func writeRow(ctx context.Context, b *bench.Bench, p *txnPlay, d broker.Delivery, who string) error {
+func writeRow(ctx context.Context, b *bench.Bench, p *txnRun, d broker.Delivery, who string) error {
 	if len(b.Stores) == 0 {
 		return nil
 	}
@@ -194,26 +194,26 @@ func writeRow(ctx context.Context, b *bench.Bench, p *txnPlay, d broker.Delivery
 	return nil
 }
 
-func orSo(err error) string {
+func describeResult(err error) string {
 	if err == nil {
 		return "accepted"
 	}
 	return err.Error()
 }
 
-func playAborted(ctx context.Context, b *bench.Bench, x broker.Transactor, p *txnPlay) error {
+func runAbortedAttempt(ctx context.Context, b *bench.Bench, x broker.Transactor, p *txnRun) error {
 	tx, err := x.Begin(ctx)
 	if err != nil {
 		return err
 	}
-	if err := work(ctx, b, tx, p, "the first attempt"); err != nil {
+	if err := handleInputs(ctx, b, tx, p, "the first attempt"); err != nil {
 		return errors.Join(err, tx.Abort(ctx))
 	}
-	ds, err := b.Receive(ctx, p.rcv, 8, glimpse)
+	ds, err := b.Receive(ctx, p.rcv, 8, uncommittedWait)
 	if err != nil {
 		return err
 	}
-	if err := uncommitted(ctx, b, p, ds); err != nil {
+	if err := recordUncommitted(ctx, b, p, ds); err != nil {
 		return err
 	}
 	b.History.Add(report.Producer, "abort", "", "requested")
@@ -243,17 +243,17 @@ func playAborted(ctx context.Context, b *bench.Bench, x broker.Transactor, p *tx
 		if came = d.ID == last.ID; came {
 			err = b.MustAck(ctx, p.rcv, &d)
 		} else {
-			err = uncommitted(ctx, b, p, []broker.Delivery{d})
+			err = recordUncommitted(ctx, b, p, []broker.Delivery{d})
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return playAgain(ctx, b, p)
+	return receiveAbortedInputs(ctx, b, p)
 }
 
-// uncommitted records and acks the deliveries of uncommitted outputs.
-func uncommitted(ctx context.Context, b *bench.Bench, p *txnPlay, ds []broker.Delivery) error {
+// recordUncommitted records and acks the deliveries of uncommitted outputs.
+func recordUncommitted(ctx context.Context, b *bench.Bench, p *txnRun, ds []broker.Delivery) error {
 	for i := range ds {
 		p.seen = append(p.seen, ds[i].ID)
 	}
@@ -263,9 +263,9 @@ func uncommitted(ctx context.Context, b *bench.Bench, p *txnPlay, ds []broker.De
 	return b.MustAckAll(ctx, p.rcv, ds)
 }
 
-// playAgain receives the inputs that are redelivered after the abort, at once or after
+// receiveAbortedInputs receives the inputs that are redelivered after the abort, at once or after
 // their lease.
-func playAgain(ctx context.Context, b *bench.Bench, p *txnPlay) error {
+func receiveAbortedInputs(ctx context.Context, b *bench.Bench, p *txnRun) error {
 	p.held = nil
 	look := func(within time.Duration) error { // within applies to each message, to allow for a busy machine
 		for len(p.again) < len(p.ms) {
@@ -311,12 +311,12 @@ func playAgain(ctx context.Context, b *bench.Bench, p *txnPlay) error {
 	return nil
 }
 
-func playCommitted(ctx context.Context, b *bench.Bench, x broker.Transactor, p *txnPlay) error {
+func runCommittedAttempt(ctx context.Context, b *bench.Bench, x broker.Transactor, p *txnRun) error {
 	tx, err := x.Begin(ctx)
 	if err != nil {
 		return err
 	}
-	if err := work(ctx, b, tx, p, "the second attempt"); err != nil {
+	if err := handleInputs(ctx, b, tx, p, "the second attempt"); err != nil {
 		return errors.Join(err, tx.Abort(ctx))
 	}
 	if err := mustCommit(ctx, b, tx); err != nil {
@@ -334,13 +334,13 @@ func playCommitted(ctx context.Context, b *bench.Bench, x broker.Transactor, p *
 	var out, in map[string]int
 	var errOut, errIn error
 	var both sync.WaitGroup
-	both.Go(func() { out, errOut = copiesOf(ctx, b, p.txnStage, p.o1.ID) })
+	both.Go(func() { out, errOut = copiesOf(ctx, b, p.txnOutput, p.o1.ID) })
 	both.Go(func() {
 		var expected []string
-		if p.two {
+		if p.twoTopics {
 			expected = append(expected, p.o2.ID)
 		}
-		in, errIn = copiesOf(ctx, b, txnStage{pub: pub, rcv: p.inputs}, expected...)
+		in, errIn = copiesOf(ctx, b, txnOutput{pub: pub, rcv: p.inputs}, expected...)
 	})
 	both.Wait()
 	p.o1Copies, p.o2Copies = out[p.o1.ID], in[p.o2.ID]
@@ -352,21 +352,21 @@ func playCommitted(ctx context.Context, b *bench.Bench, x broker.Transactor, p *
 
 // answerScope answers txn.scope. An operation counts as part of the transaction if the abort
 // undid it and the commit applied it.
-func answerScope(b *bench.Bench, p *txnPlay, s broker.Scope) {
+func answerScope(b *bench.Bench, p *txnRun, s broker.Scope) {
 	came := slices.Contains(p.again, p.ms[0].ID) && slices.Contains(p.again, p.ms[1].ID)
 	acks := p.settles && came && !p.undone
 	answer, found := boundary.Unsupported, "no publish"
 	switch {
-	case len(p.seen) > 0 || p.o1Copies != 1 || p.two && p.o2Copies != 1:
-	case p.two && acks:
+	case len(p.seen) > 0 || p.o1Copies != 1 || p.twoTopics && p.o2Copies != 1:
+	case p.twoTopics && acks:
 		answer, found = boundary.PublishesAndSettles, "publishes to several topics, and acks"
-	case p.two:
+	case p.twoTopics:
 		answer, found = boundary.Publishes, "publishes to several topics, and no acks"
 	default:
 		answer, found = boundary.PublishesToOne, "publishes to one topic, and no acks"
 	}
-	of := fmt.Sprintf("the abort undid and the commit applied: %s. The outputs are stored %s and %s", found, bench.Often(p.o1Copies), bench.Often(p.o2Copies))
-	if !p.two {
+	of := fmt.Sprintf("the abort undid and the commit applied: %s. The outputs are stored %s and %s", found, bench.FormatTimes(p.o1Copies), bench.FormatTimes(p.o2Copies))
+	if !p.twoTopics {
 		of = fmt.Sprintf("the abort undid and the commit applied: %s. A publish to a second topic was refused", found)
 	}
 	if p.settles && !acks {
@@ -378,7 +378,7 @@ func answerScope(b *bench.Bench, p *txnPlay, s broker.Scope) {
 	b.Answer(boundary.TxnScope, answer, "%s", of)
 }
 
-func answerRewind(b *bench.Bench, p *txnPlay) {
+func answerRewind(b *bench.Bench, p *txnRun) {
 	want := []string{p.ms[0].ID, p.ms[1].ID, p.ms[2].ID}
 	come := "the receiver got " + strings.Join(p.again, ", ")
 	switch {
@@ -394,11 +394,11 @@ func answerRewind(b *bench.Bench, p *txnPlay) {
 }
 
 // answerExternal answers txn.external-effect by counting the rows.
-func answerExternal(ctx context.Context, b *bench.Bench, p *txnPlay, noStore string) error {
+func answerExternal(ctx context.Context, b *bench.Bench, p *txnRun, noStore string) error {
 	id := p.ms[0].ID
 	n := bench.CheckEffects(b.History.Events())[id]
 	if noStore != "" {
-		b.Answer(boundary.TxnExternalEffect, bench.AnswerForCount(n), "the effect of %q is %s across the aborted and the committed transaction; its output is stored %s; no database was available for a row: %s", id, bench.Applied(n), bench.Often(p.o1Copies), noStore)
+		b.Answer(boundary.TxnExternalEffect, bench.AnswerForCount(n), "the effect of %q is %s across the aborted and the committed transaction; its output is stored %s; no database was available for a row: %s", id, bench.Applied(n), bench.FormatTimes(p.o1Copies), noStore)
 		return nil
 	}
 	s := b.Stores[0]
@@ -421,8 +421,8 @@ func answerExternal(ctx context.Context, b *bench.Bench, p *txnPlay, noStore str
 		return err
 	}
 	if rows != n {
-		return fmt.Errorf("%s handled %q, and %s on %s", bench.Amount(n, "attempt", "attempts"), id, bench.Amount(rows, "row is", "rows are"), s.Name)
+		return fmt.Errorf("%s handled %q, and %s on %s", bench.FormatCount(n, "attempt", "attempts"), id, bench.FormatCount(rows, "row is", "rows are"), s.Name)
 	}
-	b.Answer(boundary.TxnExternalEffect, bench.AnswerForCount(rows), "%s for %q on %s, from the aborted and the committed transaction; its output is stored %s; with a dedup marker in the same database transaction, the effect is %s", bench.Amount(rows, "row", "rows"), id, s.Name, bench.Often(p.o1Copies), bench.Applied(guarded))
+	b.Answer(boundary.TxnExternalEffect, bench.AnswerForCount(rows), "%s for %q on %s, from the aborted and the committed transaction; its output is stored %s; with a dedup marker in the same database transaction, the effect is %s", bench.FormatCount(rows, "row", "rows"), id, s.Name, bench.FormatTimes(p.o1Copies), bench.Applied(guarded))
 	return nil
 }

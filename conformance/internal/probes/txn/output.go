@@ -14,23 +14,23 @@ import (
 	"github.com/onceline/onceline/internal/sleep"
 )
 
-// txnStage is the output of a transaction probe: an entity, with a connection, a publisher and a
+// txnOutput is the output of a transaction probe: an entity, with a connection, a publisher and a
 // receiver for it.
-type txnStage struct {
+type txnOutput struct {
 	conn broker.Conn
 	out  broker.Entity
 	pub  broker.Publisher // publishes to out, outside any transaction
 	rcv  broker.Receiver
 }
 
-// txnConn opens a connection and a transactor. If the target has no transactions, ok is false.
-// It then records the claims ids as not applicable, except txn.scope, whose answer is
-// Unsupported.
-func txnConn(ctx context.Context, b *bench.Bench, name string, ids ...boundary.Claim) (c broker.Conn, x broker.Transactor, ok bool, err error) {
+// connectWithTransactor opens a connection and a transactor. If the target has no transactions,
+// ok is false. It then records the claims ids as not applicable, except txn.scope, whose answer
+// is Unsupported.
+func connectWithTransactor(ctx context.Context, b *bench.Bench, name string, ids ...boundary.Claim) (c broker.Conn, x broker.Transactor, ok bool, err error) {
 	if c, err = b.Conn(ctx); err != nil {
 		return nil, nil, false, err
 	}
-	x, err = transactor(ctx, b, c, name)
+	x, err = openTransactor(ctx, b, c, name)
 	if errors.Is(err, broker.ErrUnsupported) {
 		for _, id := range ids {
 			if id == boundary.TxnScope {
@@ -44,8 +44,8 @@ func txnConn(ctx context.Context, b *bench.Bench, name string, ids ...boundary.C
 	return c, x, err == nil, err
 }
 
-// transactor opens a transactor with an ID that is unique to the probe.
-func transactor(ctx context.Context, b *bench.Bench, c broker.Conn, name string, opts ...broker.TransactorOption) (broker.Transactor, error) {
+// openTransactor opens a transactor with an ID that is unique to the probe.
+func openTransactor(ctx context.Context, b *bench.Bench, c broker.Conn, name string, opts ...broker.TransactorOption) (broker.Transactor, error) {
 	x, err := broker.OpenTransactor(ctx, c, txnID(b, name), opts...)
 	if err == nil {
 		b.History.Add(report.Producer, "open transactor", "", "%s: a transaction covers %s", name, x.Scope())
@@ -68,8 +68,8 @@ func ensureOn(ctx context.Context, b *bench.Bench, c broker.Conn, name string) (
 	return e, nil
 }
 
-// newStage creates the output entity, and checks that its reader works.
-func newStage(ctx context.Context, b *bench.Bench, c broker.Conn) (s txnStage, err error) {
+// newTxnOutput creates the output entity, and checks that its reader works.
+func newTxnOutput(ctx context.Context, b *bench.Bench, c broker.Conn) (s txnOutput, err error) {
 	s.conn = c
 	if s.out, err = ensureOn(ctx, b, c, "out"); err != nil {
 		return s, err
@@ -83,9 +83,9 @@ func newStage(ctx context.Context, b *bench.Bench, c broker.Conn) (s txnStage, e
 	return s, b.CheckAlive(ctx, s.pub, s.rcv)
 }
 
-// errNoTransactionsHere means that the broker has transactions, but this entity doesn't
+// errEntityWithoutTxn means that the broker has transactions, but this entity doesn't
 // support them.
-var errNoTransactionsHere = errors.New("this entity doesn't support transactions")
+var errEntityWithoutTxn = errors.New("this entity doesn't support transactions")
 
 // publishIn publishes within a transaction.
 func publishIn(ctx context.Context, b *bench.Bench, tx broker.Transaction, topic string, m broker.Message) error {
@@ -93,7 +93,7 @@ func publishIn(ctx context.Context, b *bench.Bench, tx broker.Transaction, topic
 	rs, err := tx.Publish(ctx, topic, m)
 	switch {
 	case errors.Is(err, broker.ErrUnsupported):
-		return fmt.Errorf("%w: %w", errNoTransactionsHere, err)
+		return fmt.Errorf("%w: %w", errEntityWithoutTxn, err)
 	case err != nil:
 		return fmt.Errorf("publish %q in a transaction: %s: %w", m.ID, rs[0].Verdict, err)
 	}
@@ -106,24 +106,24 @@ func publishIn(ctx context.Context, b *bench.Bench, tx broker.Transaction, topic
 func commit(ctx context.Context, b *bench.Bench, tx broker.Transaction) broker.Outcome {
 	b.Commits.RLock()
 	defer b.Commits.RUnlock()
-	return commitNow(ctx, b, tx)
+	return commitLocked(ctx, b, tx)
 }
 
-// commitNow is like commit, but the caller must hold b.Commits.
-func commitNow(ctx context.Context, b *bench.Bench, tx broker.Transaction) broker.Outcome {
+// commitLocked is like commit, but the caller must hold b.Commits.
+func commitLocked(ctx context.Context, b *bench.Bench, tx broker.Transaction) broker.Outcome {
 	for {
 		b.History.Add(report.Producer, "commit", "", "requested")
 		o, err := tx.Commit(ctx)
-		b.History.Add(report.Broker, "commit", "", "%s", saidOf(o, err))
+		b.History.Add(report.Broker, "commit", "", "%s", formatOutcome(o, err))
 		o.Err = err
-		passes := errors.Is(err, broker.ErrUnavailable) || errors.Is(err, broker.ErrBusy)
-		if o.State != broker.Unknown || errors.Is(err, broker.ErrUnknownOutcome) || !passes || !sleep.For(ctx, 50*time.Millisecond) {
+		temporary := errors.Is(err, broker.ErrUnavailable) || errors.Is(err, broker.ErrBusy)
+		if o.State != broker.Unknown || errors.Is(err, broker.ErrUnknownOutcome) || !temporary || !sleep.For(ctx, 50*time.Millisecond) {
 			return o
 		}
 	}
 }
 
-func saidOf(o broker.Outcome, err error) string {
+func formatOutcome(o broker.Outcome, err error) string {
 	if err == nil {
 		return o.State.String()
 	}
@@ -133,14 +133,14 @@ func saidOf(o broker.Outcome, err error) string {
 // mustCommit is like commit, but returns an error unless the outcome is Confirmed.
 func mustCommit(ctx context.Context, b *bench.Bench, tx broker.Transaction) error {
 	if o := commit(ctx, b, tx); o.State != broker.Confirmed || o.Err != nil {
-		return fmt.Errorf("commit: %s", saidOf(o, o.Err))
+		return fmt.Errorf("commit: %s", formatOutcome(o, o.Err))
 	}
 	return nil
 }
 
 // copiesOf drains the receiver of s, and returns how often each ID was delivered. It waits
 // longer while one of the IDs in expected is missing.
-func copiesOf(ctx context.Context, b *bench.Bench, s txnStage, expected ...string) (map[string]int, error) {
+func copiesOf(ctx context.Context, b *bench.Bench, s txnOutput, expected ...string) (map[string]int, error) {
 	copies := map[string]int{}
 	err := b.Drain(ctx, s.pub, s.rcv, func(d *broker.Delivery) { copies[d.ID]++ }, func() bool {
 		return !slices.ContainsFunc(expected, func(id string) bool { return copies[id] == 0 })

@@ -199,10 +199,10 @@ func useGroup(ctx context.Context, b *bench.Bench, c broker.Conn, e broker.Entit
 	if err != nil {
 		return err
 	}
-	if err := giveBack(ctx, b, ends.Rcv, &d); err != nil {
+	if err := nackWithDelay(ctx, b, ends.Rcv, &d); err != nil {
 		return err
 	}
-	if d, err = next(ctx, b, ends.Rcv); err != nil {
+	if d, err = receiveAfterNack(ctx, b, ends.Rcv); err != nil {
 		return err
 	}
 	return deadLetterAndRead(ctx, b, ends, e, &d)
