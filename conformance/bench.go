@@ -30,10 +30,10 @@ const (
 
 // Queue is the result of [CheckQueue]. Its fields are lists of message IDs:
 //
-//   - Lost had an OK receipt and were never delivered.
-//   - Duplicated were delivered more than once without a nack.
-//   - Unexpected were delivered but never published.
-//   - Recovered had an Unknown receipt and were delivered.
+//   - Lost: messages that had an OK receipt but were never delivered.
+//   - Duplicated: messages that were delivered more than once without a nack.
+//   - Unexpected: messages that were delivered but never published.
+//   - Recovered: messages that had an Unknown receipt and were delivered.
 type Queue = bench.Queue
 
 // CheckQueue compares receipts with deliveries in a history whose queue was drained.

@@ -8,7 +8,7 @@ const Schema = 1
 
 // History is a list of events.
 type History struct {
-	// Schema is [Schema].
+	// Schema is the version of the format. It must equal the constant [Schema].
 	Schema int `json:"schema"`
 	// Drained is true if the consumers ran until nothing was left to deliver. Losses are
 	// reported only for a drained history.

@@ -203,7 +203,7 @@ const (
 // Event is one entry in a probe's history. Its time is relative to the probe's start.
 type Event = history.Event
 
-// Mutant is an adapter with a deliberate bug, and whether the suite detected it.
+// Mutant is the result of testing an adapter that has a deliberate bug.
 type Mutant struct {
 	// Name identifies the bug, for example "swallows-ack-errors".
 	Name string `json:"name"`

@@ -298,7 +298,7 @@ var prefetchProbe = bench.Probe{
 	}},
 }
 
-// probePrefetch looks for a receiver that fetches more messages than it was asked for.
+// probePrefetch looks for a receiver that fetches more messages than the caller requested.
 // Their leases would run out in its buffer while other receivers are idle.
 //
 // It publishes five messages with different keys. One receiver requests two and settles

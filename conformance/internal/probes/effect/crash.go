@@ -205,9 +205,9 @@ func probeEffectCrash(ctx context.Context, b *bench.Bench) error {
 	return answerStores(ctx, b, crashAfter, after.ID, "the first consumer was killed after the effect, and another handled the redelivery")
 }
 
-// runToCrashPoint brings consumer c into the state in which probeEffectCrash kills it. c acks
-// the message acked, stops after the effect of after, and stops before the effect of before. The
-// result is the outcome of the ack.
+// runToCrashPoint brings consumer c into the state in which probeEffectCrash kills it. It passes
+// three messages to c. c acks the first, stops after the effect of the second, and stops before
+// the effect of the third. The result is the outcome of the ack.
 func runToCrashPoint(ctx context.Context, b *bench.Bench, pub broker.Publisher, c bench.Consumer, acked, after, before broker.Message) (broker.Outcome, error) {
 	if err := deliverAndRunToStep(ctx, b, pub, c, acked, true, target.Applied); err != nil {
 		return broker.Outcome{}, err
