@@ -95,7 +95,8 @@ func (o Options) startRabbitMQ() (*Model, error) {
 	})
 }
 
-// withOption returns a copy of options, which also has extra if on is set.
+// withOption returns a copy of options. If on is true, it appends extra to the
+// copy.
 func withOption[Option any](options []Option, on bool, extra Option) []Option {
 	if options = slices.Clone(options); on {
 		return append(options, extra)

@@ -16,8 +16,9 @@ type ChildOption interface{ child() }
 func (NATSOption) child()  {}
 func (KafkaOption) child() {}
 
-// Child is an emulator whose broker runs in a child process. It implements [Emulator].
-// The fault proxy, and so the address, stays in this process.
+// Child is an emulator whose broker runs in a child process. It implements
+// [Emulator]. The fault proxy stays in this process, so the address survives a
+// restart.
 //
 // Kill sends SIGKILL and starts a new process on the same data. Only writes that had
 // reached the operating system survive. Restart stops the child cleanly.

@@ -10,10 +10,11 @@
 // An [Emulator] can lose, delay or fail single requests, freeze or slow the network,
 // restart and crash. Its address never changes, so clients can reconnect.
 //
-// NATS is the real server, embedded. Kafka is kfake, from the authors of franz-go. SQS,
-// Pub/Sub, Service Bus and RabbitMQ are this project's emulators, and their clocks can
-// be moved ([Clocked]). A result on an emulator proves nothing about the vendor's
-// broker; [Emulator.Real] tells the two apart.
+// NATS is the real server, embedded. Kafka is kfake, from the authors of
+// franz-go. SQS, Pub/Sub, Service Bus and RabbitMQ are this project's
+// emulators, and their clocks can be moved ([Clocked]). A result on an emulator
+// proves nothing about the vendor's broker; [Emulator.Real] reports whether a
+// broker is the vendor's own server.
 //
 // There are other ways to start a broker:
 //

@@ -41,7 +41,8 @@ type Emulator interface {
 	// an error the emulator can only be closed.
 	Restart(ctx context.Context) error
 
-	// Kill is Restart with a crash instead of a clean stop.
+	// Kill crashes the broker and starts it again on its data. It is otherwise
+	// the same as Restart.
 	//
 	// A [Child] or a real server gets SIGKILL. The embedded NATS and Kafka restart from
 	// a copy of their data directory, so they lose what they had not yet passed to the
@@ -52,9 +53,9 @@ type Emulator interface {
 	// does not block. [Injection.Err] reports an invalid fault.
 	Inject(f Fault) *Injection
 
-	// Trace calls f with a line for each client request, until Trace is called again; nil
-	// ends it. f is called concurrently and must not block. The lines are for people to
-	// read, and hold no credentials.
+	// Trace calls f with a line for each client request, until Trace is called
+	// again. A nil f ends the trace. f is called concurrently and must not
+	// block. The lines are for people to read, and hold no credentials.
 	Trace(f func(line string))
 
 	// Freeze holds back all bytes on present and future connections without closing any,
@@ -65,8 +66,9 @@ type Emulator interface {
 	// Thaw ends Freeze.
 	Thaw()
 
-	// Slow slows present and future connections down; the zero value ends that. Data
-	// that is already in transit keeps its pace.
+	// Slow adds latency or a bandwidth limit to present and future connections.
+	// The zero Slowness restores full speed. Data that is already in transit is
+	// not affected.
 	Slow(s Slowness)
 
 	// Disconnect closes all client connections and returns their number. The broker
@@ -86,8 +88,8 @@ type Clocked interface {
 	// Now returns the broker's time.
 	Now() time.Time
 
-	// Advance moves the broker's time ahead, and returns when everything that became due
-	// has happened.
+	// Advance moves the broker's time ahead by d. It returns after the broker
+	// has applied every timeout and delay that ended in that period.
 	Advance(d time.Duration)
 }
 

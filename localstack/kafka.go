@@ -17,7 +17,8 @@ type KafkaOption func(*kafkaConfig)
 type kafkaConfig struct {
 	option kafka.Option
 
-	// Unused. These fields are part of KafkaOption's released type.
+	// The remaining fields are unused. They stay because they are part of
+	// KafkaOption's released type.
 	Brokers        int
 	Configs        map[string]string
 	GroupConfigs   map[string]map[string]string

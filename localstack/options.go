@@ -15,8 +15,8 @@ import (
 
 // Options configures the emulators of a stack. See [StartWith].
 type Options struct {
-	// Ports names the emulators to start, with their ports as for [StartAt]. Nil starts
-	// all of them on free ports.
+	// Ports maps the name of each emulator to start to its ports, as for
+	// [StartAt]. If Ports is nil, all emulators start on free ports.
 	Ports map[string][]int
 
 	// Host is the address to listen on. The default is 127.0.0.1. The emulators use no
@@ -53,7 +53,8 @@ type Options struct {
 	Network *memnet.Network
 }
 
-// start starts one emulator. The emulator is unusable if there is an error.
+// start starts the named emulator. If it returns an error, the Managed value is
+// unusable even though it is not nil.
 func (o Options) start(ctx context.Context, name string) (Managed, error) {
 	port := 0
 	if ports := o.Ports[name]; len(ports) > 0 {

@@ -68,7 +68,8 @@ func StartAt(ctx context.Context, ports map[string][]int) (*Stack, error) {
 	return StartWith(ctx, Options{Ports: ports})
 }
 
-// StartWith is [StartAt] with options.
+// StartWith starts the emulators named in o.Ports, configured by o. It is
+// otherwise the same as [StartAt].
 func StartWith(ctx context.Context, o Options) (*Stack, error) {
 	var names []string
 	for _, name := range Names() {

@@ -44,9 +44,9 @@ type Timer struct {
 	index int // index in the heap; -1 if not scheduled
 }
 
-// AfterFunc calls f once, when d has passed on the clock. If d isn't positive, f is due
-// at once. f runs in its own goroutine or in the goroutine that calls Advance, and may
-// use the clock. It is never called after Close.
+// AfterFunc calls f once, when d has passed on the clock. If d isn't positive,
+// f is due at once. f runs in its own goroutine or in the goroutine that calls
+// Advance, and may use the clock. After Close, f is never called.
 func (c *Clock) AfterFunc(d time.Duration, f func()) *Timer {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -89,8 +89,9 @@ func (c *Clock) Advance(d time.Duration) {
 	c.armLocked()
 }
 
-// Skew sets the clock ahead by d, or back if d is negative. Timers keep their time on
-// the clock, so they fire that much sooner or later. Skew doesn't wait for them.
+// Skew sets the clock ahead by d, or back if d is negative. The due times of
+// timers don't change, so they fire sooner or later in real time. Unlike
+// Advance, Skew doesn't wait for timers that become due.
 func (c *Clock) Skew(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -12,14 +12,16 @@ import (
 //go:embed urls.txt
 var list string
 
-// Endpoint is one configuration of a service.
+// Endpoint is the URL of a Compose service in one configuration. A service can
+// have several endpoints.
 type Endpoint struct {
-	Service string // of docker-compose.yml, which is its profile too
-	Name    string // of the configuration: "kafka-share"; empty for a database
+	Service string // the service's name in docker-compose.yml, which is also its profile
+	Name    string // the configuration's name, such as "kafka-share"; empty for a database
 	URL     string
 }
 
-// Endpoints returns what docker-compose.yml brings up, databases included.
+// Endpoints returns the endpoints of all services in docker-compose.yml,
+// including the databases.
 func Endpoints() []Endpoint {
 	var es []Endpoint
 	for line := range strings.Lines(list) {
@@ -28,7 +30,7 @@ func Endpoints() []Endpoint {
 			continue
 		}
 		if len(fields) != 3 {
-			panic(fmt.Sprintf("compose: %q: want service, name and URL", line)) // a test reads it
+			panic(fmt.Sprintf("compose: %q: want service, name and URL", line)) // the list is embedded, so a test catches this
 		}
 		es = append(es, Endpoint{Service: fields[0], Name: strings.TrimPrefix(fields[1], "-"), URL: fields[2]})
 	}

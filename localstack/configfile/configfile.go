@@ -24,10 +24,12 @@ import (
 
 // Config is the content of one or more files.
 type Config struct {
-	// Options starts the emulators as the files describe. Add ports and a host to it.
+	// Options holds the settings and entities that the files describe. Set its
+	// Ports and Host, and pass it to localstack.StartWith.
 	Options localstack.Options
 
-	// Logins has the first account of each broker for which the files declare one.
+	// Logins maps a broker's name to the first account that the files declare
+	// for it.
 	Logins map[string]Login
 
 	// Region is the SQS region, and Project is the Pub/Sub project. They are empty by
@@ -42,7 +44,7 @@ type Config struct {
 // file has only a hash.
 type Login struct{ User, Password string }
 
-// Error is a mistake in a file.
+// Error is a mistake in a configuration file, with its position.
 type Error struct {
 	File string
 	Line int
@@ -52,10 +54,11 @@ type Error struct {
 func (e *Error) Error() string { return fmt.Sprintf("%s:%d: %v", e.File, e.Line, e.Err) }
 func (e *Error) Unwrap() error { return e.Err }
 
-// maxSize bounds a file, in bytes.
+// maxSize is the largest size of a configuration file, in bytes.
 const maxSize = 16 << 20
 
-// sections is Onceline's own format. The vendors' formats fill one section each.
+// sections is the top level of a file in Onceline's own format. A file in a
+// vendor's format is decoded into that broker's section.
 type sections struct {
 	SQS        sqsSection
 	PubSub     pubsubSection
@@ -64,11 +67,11 @@ type sections struct {
 	NATS       natsSection
 	Kafka      kafkaSection
 
-	ignoredKeys []string // warnings
+	ignoredKeys []string // a warning for each unknown key that was ignored
 }
 
-// Load reads the files in order. Their entities add up, and a later setting replaces an
-// earlier one.
+// Load reads the files in order and merges them. The result has the entities of
+// all files. If two files have the same setting, the later one applies.
 func Load(paths ...string) (*Config, error) {
 	var s sections
 	for _, path := range paths {
@@ -112,7 +115,7 @@ func (s *sections) add(file string, text []byte) error {
 		return s.ServiceBus.addMicrosoft(root)
 	case root.has("rabbit_version", "rabbitmq_version", "vhosts", "users", "exchanges", "queues", "policies") &&
 		!root.has("sqs", "pubsub", "servicebus", "rabbitmq", "nats", "kafka"):
-		root.tolerateUnknownKeys(&s.ignoredKeys) // as RabbitMQ does
+		root.tolerateUnknownKeys(&s.ignoredKeys) // RabbitMQ ignores unknown keys too
 		return root.decode(&s.RabbitMQ)
 	}
 	return root.decode(s)
@@ -135,7 +138,7 @@ func (c *Config) warn(at position, format string, args ...any) {
 	c.Warnings = append(c.Warnings, at.errorf(format, args...).Error())
 }
 
-// login records an account unless the broker has one already.
+// login records an account in Logins, unless the broker already has one.
 func (c *Config) login(broker, user, password string) {
 	if _, ok := c.Logins[broker]; !ok {
 		c.Logins[broker] = Login{user, password}

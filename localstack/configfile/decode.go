@@ -10,7 +10,8 @@ import (
 	"strings"
 )
 
-// fold makes lockDuration, LockDuration and lock_duration the same key.
+// fold normalises a key, so that lockDuration, LockDuration and lock_duration
+// compare equal.
 func fold(key string) string { return strings.ToLower(separators.Replace(key)) }
 
 var separators = strings.NewReplacer("_", "", "-", "")
@@ -42,9 +43,12 @@ func (n *node) plain() any {
 	return n.value
 }
 
-// decode stores n in the struct that to points to. Keys match field names by [fold], and
-// lists are appended to. A field At gets the struct's position, a field Other collects
-// the keys that have no field, and a field Name is required.
+// decode stores n in the struct that to points to. Keys match field names after
+// [normalizeKey], and lists are appended to the existing slices. Three field
+// names are special:
+//   - At receives the struct's position in the file.
+//   - Other collects the keys that match no field.
+//   - Name must not be empty.
 func (n *node) decode(to any) error { return n.store(reflect.ValueOf(to).Elem()) }
 
 func (n *node) store(v reflect.Value) error {
@@ -159,7 +163,8 @@ func (n *node) want(what string) error {
 	return n.errorf("%s must be %s", cmp.Or(n.key, "the file"), what)
 }
 
-// texts returns a mapping's values as written. A nested value becomes JSON.
+// texts returns the mapping's values as strings, spelled as in the file. A
+// nested value becomes JSON.
 func (m mapping) texts() map[string]string {
 	out := map[string]string{}
 	for _, n := range m {
@@ -174,8 +179,8 @@ func (m mapping) texts() map[string]string {
 	return out
 }
 
-// decodeEach passes each member to unmarshal as a JSON object of its own, so that an
-// error has the member's line.
+// decodeEach calls unmarshal once for each member of m, with a JSON object that
+// holds only that member. An error can then name the member's line.
 func (m mapping) decodeEach(unmarshal func([]byte) error) error {
 	for _, n := range m {
 		text, err := json.Marshal(map[string]any{n.key: n.plain()})

@@ -26,7 +26,8 @@ func (p position) errorf(format string, args ...any) error {
 	return &Error{p.file, p.line, fmt.Errorf(format, args...)}
 }
 
-// wrap gives err a position and names its entity. It returns nil for nil.
+// wrap adds the position and the entity's kind and name to err. It returns nil
+// if err is nil.
 func (p position) wrap(kind, name string, err error) error {
 	if err == nil {
 		return nil
@@ -152,8 +153,9 @@ func pairs(children []*node) (m mapping, err error) {
 	return m, nil
 }
 
-// withMerged replaces YAML's merge key with the members of the mappings that it names. The
-// members of m take precedence, and then those of the earlier mapping.
+// withMerged replaces YAML's merge key with the members of the mappings that it
+// names. If a key appears more than once, m's own value applies, or else the
+// value of the first merged mapping.
 func (m mapping) withMerged() (mapping, error) {
 	i := slices.IndexFunc(m, func(n *node) bool { return n.key == "<<" })
 	if i < 0 {
@@ -184,7 +186,7 @@ func (m mapping) withMerged() (mapping, error) {
 }
 
 func (p *parser) parseJSON(text []byte) (*node, error) {
-	text = jsonc.ToJSON(text) // blanks out comments and trailing commas, and keeps the lines
+	text = jsonc.ToJSON(text) // blanks out comments and trailing commas without changing line numbers
 	line, counted := 1, int64(0)
 	lineAt := func(offset int64) int { // offsets must not decrease
 		line, counted = line+bytes.Count(text[counted:offset], []byte("\n")), offset

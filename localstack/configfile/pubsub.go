@@ -34,7 +34,8 @@ func (s *pubsubSection) configure(c *Config) error {
 	return nil
 }
 
-// fullName puts a short name into the section's project.
+// fullName expands a short name to projects/PROJECT/KIND/NAME. It returns a
+// name that contains a slash unchanged.
 func (s *pubsubSection) fullName(kind, name string) string {
 	if strings.Contains(name, "/") {
 		return name
@@ -70,7 +71,8 @@ func (s *pubsubSection) setup(server *pubsub.Server) error {
 	return nil
 }
 
-// protoPrefix is protojson's position in the JSON that it was given, not in the file.
+// protoPrefix matches the position at the start of a protojson error. That
+// position refers to generated JSON, not to the user's file, so it is removed.
 var protoPrefix = regexp.MustCompile(`^proto:.*?\(line \d+:\d+\): `)
 
 func mergeFields(to proto.Message, fields mapping) error {

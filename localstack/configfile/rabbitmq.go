@@ -20,7 +20,8 @@ import (
 	"github.com/onceline/onceline/localstack/rabbitmq/stream"
 )
 
-// rabbitSection has the shape of RabbitMQ's definitions.json, and a release.
+// rabbitSection has the keys of RabbitMQ's definitions.json, plus the key
+// "release".
 type rabbitSection struct {
 	Release *node
 	Users   []rabbitUser
@@ -147,7 +148,7 @@ func (s *rabbitSection) users(c *Config) (users []rabbitmq.User, err error) {
 			}
 		}
 		if len(s.Permissions) > 0 {
-			u.VHosts = []string{""} // none; an empty list would mean all
+			u.VHosts = []string{""} // no virtual host so far; an empty list would allow all of them
 		}
 		first := -1
 		for i, p := range s.Permissions {
@@ -171,8 +172,9 @@ var hashes = map[string]func() hash.Hash{
 	"rabbit_password_hashing_sha256": sha256.New, "rabbit_password_hashing_sha512": sha512.New, "rabbit_password_hashing_md5": md5.New,
 }
 
-// verifier checks passwords against the hash: four bytes of salt, then the digest of the
-// salt and the password. A user without a hash can't log in with a password.
+// verifier returns a function that checks a password against the user's hash.
+// The hash is four bytes of salt, followed by the digest of the salt and the
+// password. A user without a hash can't log in with a password.
 func (u rabbitUser) verifier() (func(string) bool, error) {
 	const saltSize = 4
 	if u.PasswordHash == "" {

@@ -158,7 +158,8 @@ func (s *busSection) setup(server *servicebus.Server) error {
 	return nil
 }
 
-// convert returns the properties without forwarding.
+// convert returns the emulator's form of the properties. It leaves out the
+// forwarding targets, which setup sets later.
 func (d busProperties) convert() (p servicebus.QueueProperties, err error) {
 	duration := func(n *node) time.Duration {
 		if n == nil || n.value == nil {

@@ -80,7 +80,8 @@ func (s *sqsSection) setup(server *sqs.Server) error {
 	return nil
 }
 
-// withFIFO adds the attribute that a name ending in .fifo requires.
+// withFIFO returns the attributes in m. If name ends in .fifo and m doesn't set
+// attribute, it sets that attribute to "true".
 func withFIFO(name, attribute string, m mapping) map[string]string {
 	attributes := m.texts()
 	if strings.HasSuffix(name, ".fifo") && attributes[attribute] == "" {

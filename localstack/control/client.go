@@ -11,7 +11,8 @@ import (
 	"strings"
 )
 
-// Client calls the fault operations of the API. A refusal is an [*Error].
+// Client calls the fault operations of the API. If the API refuses a request,
+// the method returns an [*Error].
 type Client struct {
 	URL   string // such as http://127.0.0.1:8780
 	Token string
@@ -31,7 +32,8 @@ func (c Client) AddFault(ctx context.Context, broker string, f Fault) (ArmedFaul
 	return result, err
 }
 
-// Faults lists a broker's faults, including those that are used up.
+// Faults lists a broker's faults, including those that have reached their Times
+// limit.
 func (c Client) Faults(ctx context.Context, broker string) ([]ArmedFault, error) {
 	var result struct{ Faults []ArmedFault }
 	err := c.call(ctx, http.MethodGet, faultsOf(broker), nil, &result)
@@ -50,7 +52,8 @@ func (c Client) ClearFaults(ctx context.Context, broker string) error {
 
 func faultsOf(broker string) string { return "/" + url.PathEscape(broker) + "/faults" }
 
-// direct ignores HTTP_PROXY, which would not reach a broker on a CI network.
+// direct is an HTTP client that ignores HTTP_PROXY, because a proxy could not
+// reach a broker on a CI network.
 var direct = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 2 * lifecycleTimeout}
 
 func (c Client) call(ctx context.Context, method, path string, body, result any) error {

@@ -30,8 +30,8 @@ type Options struct {
 	// Token, if set, must be the bearer token of every request but GET /healthz.
 	Token string
 
-	// OnRequest, if set, gets a line for each request to a broker. It is called
-	// concurrently and must not block.
+	// OnRequest, if set, is called with a trace line for each request that a
+	// client sends to a broker. It is called concurrently and must not block.
 	OnRequest func(broker, line string)
 
 	// Chaos, if set, returns the value that GET /v1/chaos encodes as JSON. "onceline up --chaos"
@@ -69,7 +69,8 @@ var routes = map[string]func(*instance, *http.Request) (any, error){
 	"GET requests":       (*instance).recentRequests,
 }
 
-// New returns the API's handler. It takes over the Trace of the stack's emulators.
+// New returns the API's handler. It calls Trace on each of the stack's
+// emulators, which replaces any earlier trace function.
 func New(stack *localstack.Stack, o Options) http.Handler {
 	var brokers []*instance
 	var names []string
@@ -115,8 +116,9 @@ func New(stack *localstack.Stack, o Options) http.Handler {
 	return guard(mux, o.Token)
 }
 
-// lifecycle finishes even if the client gives up, because an interrupted restart would
-// leave the broker down.
+// lifecycle runs do, which is a restart, kill or reset, and records its result
+// for /healthz. do continues even if the client disconnects, because an
+// interrupted restart would leave the broker down.
 func (b *instance) lifecycle(r *http.Request, do func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), lifecycleTimeout)
 	defer cancel()
@@ -126,7 +128,7 @@ func (b *instance) lifecycle(r *http.Request, do func(context.Context) error) er
 }
 
 func (b *instance) reset(r *http.Request) (any, error) {
-	b.faults.mu.Lock() // a fault that is added meanwhile must reach the new broker
+	b.faults.mu.Lock() // a fault that is added during the reset waits, so that the reset doesn't delete it
 	defer b.faults.mu.Unlock()
 	b.faults.list = nil
 	b.requests.clear()

@@ -16,8 +16,8 @@ import (
 type Fault struct {
 	Op    string `json:"op,omitempty"`    // any (the default), publish, receive, settle or admin
 	Kind  string `json:"kind"`            // lose-request, lose-response, delay, cut or error
-	Match string `json:"match,omitempty"` // an entity
-	API   string `json:"api,omitempty"`   // an operation of the protocol
+	Match string `json:"match,omitempty"` // the name of an entity
+	API   string `json:"api,omitempty"`   // the protocol's name for an operation
 	Delay string `json:"delay,omitempty"` // a duration such as "200ms"
 	Error string `json:"error,omitempty"` // throttled, denied or unavailable
 	Code  int    `json:"code,omitempty"`
@@ -46,17 +46,19 @@ func (f Fault) Parse() (out fault.Fault, err error) {
 	return out, out.Validate()
 }
 
-// ArmedFault is a fault that was added, with the counters of [fault.Injection].
+// ArmedFault is a fault that was added through the API. It has the counters of
+// [fault.Injection].
 type ArmedFault struct {
 	ID int `json:"id"` // unique for the broker
 	Fault
-	Active   bool `json:"active"` // false once it is used up
+	Active   bool `json:"active"` // false once the fault has matched Times requests
 	Hits     int  `json:"hits"`
 	Applied  int  `json:"applied"`
 	Rejected int  `json:"rejected"`
 }
 
-// maxFaults bounds a broker's list. At the limit, the oldest used-up fault makes room.
+// maxFaults is the number of faults that the API remembers per broker. At the
+// limit, adding a fault deletes the oldest one that is no longer active.
 const maxFaults = 1000
 
 type faultList struct {

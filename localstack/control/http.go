@@ -17,7 +17,8 @@ import (
 // maxBody bounds a request's body, in bytes.
 const maxBody = 64 << 10
 
-// Error is a refusal by the API.
+// Error is the API's response to a request that it refused or failed to carry
+// out.
 type Error struct {
 	Status  int    `json:"-"` // HTTP status code
 	Message string `json:"error"`
@@ -29,7 +30,8 @@ func refuse(status int, format string, args ...any) *Error {
 	return &Error{status, fmt.Sprintf(format, args...)}
 }
 
-// handler writes a function's result or error as JSON.
+// handler adapts a function to [http.Handler]. It writes the function's result
+// or error as JSON.
 type handler func(*http.Request) (any, error)
 
 func (h handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -56,7 +58,9 @@ func writeJSON(w http.ResponseWriter, status int, v any) {
 	_ = json.NewEncoder(w).Encode(v) // fails only if the client is gone
 }
 
-// readJSON accepts any Content-Type, so that "curl -d" works. guard keeps forms out.
+// readJSON decodes the request's body into to. It accepts any Content-Type, so
+// that "curl -d" works. That is safe because guard refuses forms from other
+// origins.
 func readJSON(r *http.Request, to any) error {
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxBody+1))
 	if len(body) > maxBody {
@@ -73,7 +77,9 @@ func readJSON(r *http.Request, to any) error {
 	return nil
 }
 
-// guard refuses the requests that must not reach the API.
+// guard wraps next with access control. It refuses requests from other origins.
+// Except for /healthz, it also requires the bearer token or, if there is no
+// token, a loopback client and Host.
 func guard(next http.Handler, token string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		origin, site := r.Header.Get("Origin"), r.Header.Get("Sec-Fetch-Site")
@@ -84,7 +90,8 @@ func guard(next http.Handler, token string) http.Handler {
 			refusal = refuse(http.StatusForbidden, "requests from other origins are refused")
 		case r.URL.Path == "/healthz":
 		case token == "":
-			// Checking Host stops a web page whose name was rebound to a loopback address.
+			// Checking Host prevents DNS rebinding, in which a web page's name
+			// resolves to a loopback address.
 			if !isLoopback(r.RemoteAddr) || !isLoopback(r.Host) {
 				refusal = refuse(http.StatusForbidden, "without a token, only requests from and to localhost or a loopback address are served")
 			}

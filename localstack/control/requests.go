@@ -25,7 +25,7 @@ type requestLog struct {
 	mu      sync.Mutex
 	ring    [maxRequests]request
 	last    int
-	cleared int // the last number before the latest reset
+	cleared int // the value of last at the latest reset; requests up to it are hidden
 }
 
 func (l *requestLog) add(line string) {

@@ -6,13 +6,13 @@ import (
 	"slices"
 )
 
-// Info is one entity and its depth.
+// Info describes one entity and the number of messages in it.
 type Info struct {
 	// Kind is the broker's own term: queue, topic, subscription, exchange, stream,
 	// consumer or group.
 	Kind string `json:"kind"`
 
-	// Name is the broker's own name for it.
+	// Name is the entity's name on the broker.
 	Name string `json:"name"`
 
 	// Messages counts the messages that are not settled yet, including delayed ones and

@@ -139,16 +139,17 @@ type Fault struct {
 	// requests, so it doesn't matter how the client batches them. After a hit the count
 	// starts again with the next request. 0 fails whole requests.
 	//
-	// The message fails alone where the protocol has a result per message. Otherwise
-	// the smallest unit that holds it fails: a Kafka partition's record batch, a
-	// Pub/Sub publish, a Service Bus batch.
+	// If the protocol has a result per message, only that message fails.
+	// Otherwise the smallest unit that holds the message fails: a Kafka
+	// partition's record batch, a Pub/Sub publish, a Service Bus batch.
 	Entry int
 
 	// Times is the maximum number of hits. 0 means that the fault applies until
 	// [Injection.Remove].
 	Times int
 
-	// Trigger selects among the matching requests; nil selects all of them.
+	// Trigger, if set, decides for each matching request whether the fault is
+	// injected. If it is nil, the fault is injected into all of them.
 	Trigger Trigger
 
 	// Cut also closes the connection once the fault has been applied: after the request was

@@ -16,7 +16,7 @@ type Injection struct {
 	counts faultcount.Counts
 
 	mu      sync.Mutex
-	taken   int // hits claimed so far; Hits counts a clocked delay only once Hold has started it
+	taken   int // the requests matched so far; ahead of Hits while a delay waits for Hold to start it
 	seen    int // messages since the last hit, for Fault.Entry
 	removed bool
 }
@@ -87,15 +87,18 @@ func (i *Injection) active() bool {
 	return i.err == nil && !i.removed && (i.fault.Times == 0 || i.taken < i.fault.Times)
 }
 
-// Take claims a hit on a request with one message. It is false if the fault is used up,
-// removed, or waiting for a later [Fault.Entry].
+// Take tries to apply the fault to a matching request with one message, and
+// counts that against [Fault.Times]. It returns false if the fault is no longer
+// active, if [Fault.Entry] selects a later message, or if [Fault.Trigger]
+// doesn't fire.
 func (i *Injection) Take() bool {
 	_, ok := i.TakeEntry(1)
 	return ok
 }
 
-// TakeEntry is Take for a request with n messages. It returns the index of the message
-// that fails, or -1 if the fault is for the whole request.
+// TakeEntry is like [Injection.Take] for a request with n messages. It also
+// returns the index of the message that must fail, or -1 if the fault applies
+// to the whole request.
 func (i *Injection) TakeEntry(n int) (index int, ok bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -123,7 +126,9 @@ func (i *Injection) TakeEntry(n int) (index int, ok bool) {
 // Hold calls f once the [Delay] of a matched request has passed on c, like
 // [clock.Clock.AfterFunc]. If [Set.Clocked] is true, Hold also counts the hit.
 func (i *Injection) Hold(c *clock.Clock, f func()) *clock.Timer {
-	// The timer starts before the hit is counted, and fires after it.
+	// Hold the lock until the hit is counted, so that f can't run before that.
+	// The timer must start first, because a test may advance the clock as soon
+	// as it sees the hit.
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	t := c.AfterFunc(i.fault.Delay, func() {

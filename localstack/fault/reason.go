@@ -2,12 +2,12 @@ package fault
 
 import "fmt"
 
-// Reason is the portable name of an injected error. The zero value leaves the error to
-// [Fault.Code].
+// Reason names an injected error independently of the broker. With the zero
+// value, [Fault.Code] selects the error.
 type Reason uint8
 
 const (
-	// Throttled asks the client to slow down.
+	// Throttled means that the client has exceeded a rate limit.
 	Throttled Reason = iota + 1
 	// Denied means that the client lacks a permission.
 	Denied

@@ -78,10 +78,10 @@ func (s *Set) Clear() {
 	}
 }
 
-// Strike claims a hit on the first active fault that matches an incoming request, and
-// returns it. It returns nil if none matches. ops has the request's classes, and api is
-// its name in the protocol. concerns reports whether a Fault.Match names one of the
-// request's entities.
+// Strike returns the first active fault that matches an incoming request, and
+// counts a hit on that fault. It returns nil if none matches. ops has the
+// request's classes, and api is its name in the protocol. concerns reports
+// whether a Fault.Match names one of the request's entities.
 //
 // Strike skips a [LoseResponse] fault on a Receive; use [Set.StrikeHandout] for that.
 func (s *Set) Strike(ops Ops, api string, concerns func(match string) bool) *Injection {
@@ -89,8 +89,9 @@ func (s *Set) Strike(ops Ops, api string, concerns func(match string) bool) *Inj
 	return i
 }
 
-// StrikeBatch is Strike for a request with n messages. It also returns the index of the
-// message that [Fault.Entry] selects, or -1 if the fault is for the whole request.
+// StrikeBatch is like [Set.Strike] for a request with n messages. It also
+// returns the index of the message that [Fault.Entry] selects, or -1 if the
+// fault applies to the whole request.
 func (s *Set) StrikeBatch(ops Ops, api string, concerns func(match string) bool, n int) (*Injection, int) {
 	for _, i := range s.Armed() {
 		f := &i.fault
@@ -107,10 +108,10 @@ func (s *Set) StrikeBatch(ops Ops, api string, concerns func(match string) bool,
 	return nil, -1
 }
 
-// StrikeHandout claims a hit on the first active [LoseResponse] fault that matches
-// messages about to be sent to a consumer, and returns it. It returns nil if none
-// matches. Call it for each response with messages, or for each message if they are sent
-// one by one. api and concerns are as for [Set.Strike].
+// StrikeHandout returns the first active [LoseResponse] fault that matches a
+// delivery to a consumer, and counts a hit on that fault. It returns nil if
+// none matches. Call it for each response with messages, or for each message if
+// they are sent one by one. api and concerns are as for [Set.Strike].
 func (s *Set) StrikeHandout(api string, concerns func(match string) bool) *Injection {
 	for _, i := range s.Armed() {
 		if i.fault.Kind == LoseResponse && i.concerns(Receive.Ops(), api, concerns) && i.Take() {

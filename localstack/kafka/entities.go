@@ -28,9 +28,10 @@ func (k *Emulator) Reset(ctx context.Context) error {
 	})
 }
 
-// Entities lists the topics, and each consumer group as TOPIC/GROUP with its lag. A group
-// appears once it has committed an offset; share groups don't. The counts are differences
-// of offsets, so they include transaction markers.
+// Entities lists the topics, and each consumer group as TOPIC/GROUP with its
+// lag. A consumer group appears once it has committed an offset. Share groups
+// are not listed. The counts are differences of offsets, so they include
+// transaction markers.
 func (k *Emulator) Entities(ctx context.Context) ([]entity.Info, error) {
 	if err := k.core.Lock(); err != nil {
 		return nil, err
@@ -64,7 +65,8 @@ func (k *Emulator) Entities(ctx context.Context) ([]entity.Info, error) {
 	return list, nil
 }
 
-// lag returns the number of a topic's offsets after the committed ones.
+// lag returns the number of offsets after the committed ones, summed over the
+// topic's partitions. With nil commits, it counts all stored offsets.
 func (b *backend) lag(topic string, commits map[int32]kfake.GroupCommit) (n int64) {
 	for _, p := range b.cluster.PartitionInfos(topic) {
 		n += max(p.HighWatermark-max(p.LogStartOffset, commits[p.Partition].Offset), 0)

@@ -12,14 +12,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Group configs that kfake stores and doesn't apply. It applies the broker's, whose
-// names have the prefix "group.".
+// kfake stores these group configs but doesn't apply them. It applies the
+// broker configs of the same names with the prefix "group." instead.
 const (
 	kafkaGroupLease = "share.record.lock.duration.ms"
 	kafkaGroupLimit = "share.delivery.count.limit"
 )
 
-// enforced returns the configs that kfake applies, so that it describes no others.
+// enforced returns a copy of configs without the group configs that kfake
+// ignores, so that DescribeConfigs doesn't report them.
 func enforced(configs map[string]string) map[string]string {
 	configs = maps.Clone(configs)
 	delete(configs, kafkaGroupLease)
@@ -48,7 +49,8 @@ func dropUnenforced(cluster *kfake.Cluster, broker map[string]string) {
 				if !shared || c.Value == nil || *c.Value == value {
 					return false
 				}
-				// The adapter requests the highest limit for every dead-letter group by itself.
+				// The Kafka adapter sets this limit on every dead-letter group
+				// without the user's request, so don't warn about it.
 				implicit := c.Name == kafkaGroupLimit && strings.HasSuffix(r.ResourceName, ".dead-letters")
 				if _, seen := warned.LoadOrStore([2]string{r.ResourceName, c.Name}, nil); !seen && !implicit {
 					slog.Warn("the Kafka emulator ignores this setting of a share group; set group."+c.Name+" for all groups with localstack.KafkaConfig",

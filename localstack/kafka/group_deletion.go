@@ -13,9 +13,10 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
-// persistGroupDeletion keeps the offsets of a deleted group from returning after a
-// crash, when they could skip the records of a recreated topic. kfake logs the deletion
-// of an offset but not that of a group, so the offsets are deleted first.
+// persistGroupDeletion makes the cluster delete a group's offsets before it
+// deletes the group. kfake writes the deletion of an offset to disk, but not
+// the deletion of a group. The old offsets would otherwise return after a
+// crash, and consumers could skip records of a recreated topic.
 func (b *backend) persistGroupDeletion(cluster *kfake.Cluster) {
 	cluster.ControlKey(int16(kmsg.DeleteGroups), func(req kmsg.Request) (kmsg.Response, error, bool) {
 		var groups []*kfake.GroupInfo
@@ -56,7 +57,8 @@ func (b *backend) deleteOffsets(groups []*kfake.GroupInfo) error {
 			}
 			req.Topics = append(req.Topics, topic)
 		}
-		// If the broker refuses this, it refuses the group's deletion too.
+		// Ignore error codes in the response. A broker that refuses this
+		// request also refuses to delete the group.
 		if _, err := req.RequestWith(ctx, cl); err != nil {
 			return err
 		}
@@ -64,7 +66,8 @@ func (b *backend) deleteOffsets(groups []*kfake.GroupInfo) error {
 	return nil
 }
 
-// dialDirect connects to the broker behind a proxy's address, where no fault applies.
+// dialDirect connects to the broker whose proxy listens at addr. It bypasses
+// the proxy, so no fault applies.
 func (b *backend) dialDirect(ctx context.Context, network, addr string) (net.Conn, error) {
 	n := slices.Index(b.config.Advertise, addr)
 	b.mu.Lock()

@@ -61,7 +61,8 @@ func (k *Emulator) SetGroupConfigs(group string, configs map[string]string) erro
 	return nil
 }
 
-// SetupFaults calls f with the broker's faults now, and again after each Reset.
+// SetupFaults calls f with the broker's fault set now, and again after each
+// Reset, so that f can inject faults that outlast a reset.
 func (k *Emulator) SetupFaults(f func(*fault.Set)) { k.core.SetupFaults(f) }
 
 // Child is an emulator in a child process. It has the methods of localstack.Child.

@@ -30,8 +30,9 @@ func Brokers(n int) Option {
 // Others worth setting are group.share.record.lock.duration.ms (default 30000),
 // group.share.delivery.count.limit (5), group.consumer.session.timeout.ms
 // (45000), message.max.bytes (1048588) and transaction.max.timeout.ms (900000).
-// A config that was changed over the wire wins after a restart. The exceptions are
-// auto.create.topics.enable (true) and num.partitions (1), which only this option sets.
+// If a client changes a config, its value overrides this option after a restart
+// too. The exceptions are auto.create.topics.enable (true) and num.partitions
+// (1), which only this option sets.
 func Configs(configs map[string]string) Option {
 	return func(c *config.Kafka) { maps.Copy(c.Configs, configs) }
 }

@@ -8,9 +8,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// DenyAdmin limits all clients to what the ACLs READ and WRITE allow, or lifts that limit.
-// Clients can then publish, consume and run transactions. They can't create, delete or
-// alter topics, delete groups, or read or alter configs. The limit outlasts a restart.
+// DenyAdmin limits all clients to what the ACLs READ and WRITE allow if deny is
+// true, and lifts that limit otherwise. Limited clients can publish, consume
+// and run transactions. They can't create, delete or alter topics, delete
+// groups, or read or alter configs. The limit outlasts a restart.
 func (k *Emulator) DenyAdmin(deny bool) { k.backend.denyAdmin.Store(deny) }
 
 // installDenials makes the cluster refuse administration while denyAdmin is set. Like
@@ -28,7 +29,9 @@ func (b *backend) installDenials(cluster *kfake.Cluster) {
 	deny(kerr.ClusterAuthorizationFailed, kmsg.ConfigResourceTypeBroker, kmsg.DescribeConfigs, kmsg.IncrementalAlterConfigs)
 }
 
-// concerns reports false for a config request that names no resource of the type.
+// concerns reports whether a denial for resource type t applies to req. A
+// request to describe or incrementally alter configs must name a resource of
+// that type. For any other request it returns true.
 func concerns(req kmsg.Request, t kmsg.ConfigResourceType) bool {
 	switch req := req.(type) {
 	case *kmsg.DescribeConfigsRequest:

@@ -10,12 +10,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// kfake starts a member's session timer only if it can respond to the member's JoinGroup or
-// SyncGroup. A member that dies while it waits for that response would keep its partitions until
-// the next rebalance, whereas Kafka evicts it. So the end of such a connection is hidden from
-// kfake until it has responded.
+// kfake starts a member's session timer only if it can respond to the member's
+// JoinGroup or SyncGroup. A member that dies while it waits for that response
+// would keep its partitions until the next rebalance, whereas Kafka evicts it.
+// So rebalanceConn delays the read error of such a connection until kfake has
+// responded.
 
-// maxRebalanceWait releases a connection whose request kfake never answers.
+// maxRebalanceWait is the longest time for which a read error is delayed, in
+// case kfake never responds.
 const maxRebalanceWait = 10 * time.Minute
 
 type rebalanceListener struct {
@@ -31,7 +33,8 @@ func (l rebalanceListener) Accept() (net.Conn, error) {
 	return &rebalanceConn{Conn: c, joined: l.joined}, nil
 }
 
-// rebalanceConn is the broker's end of a connection.
+// rebalanceConn wraps the broker's end of a connection, and tracks its latest
+// JoinGroup or SyncGroup request.
 type rebalanceConn struct {
 	net.Conn
 	joined func(*kmsg.JoinGroupResponse)
@@ -82,7 +85,8 @@ func (c *rebalanceConn) scan(b []byte) {
 	}
 }
 
-// Write expects each call to contain one whole response.
+// Write sends a response, and marks the tracked request as done if the response
+// belongs to it. Each call must contain one whole response.
 func (c *rebalanceConn) Write(p []byte) (int, error) {
 	if r := c.last.Load(); r != nil && len(p) >= 8 && binary.BigEndian.Uint32(p[4:]) == r.corr {
 		if r.key == kmsg.JoinGroup {

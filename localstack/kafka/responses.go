@@ -10,8 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// rewrites returns the proxy's corrections to kfake's responses. Most add what Kafka sends
-// and kfake leaves out: franz-go doesn't need it, but the Java client fails without it.
+// rewrites returns the functions with which the proxy corrects kfake's
+// responses. Most of them add fields that Kafka sends and kfake omits. franz-go
+// doesn't need those fields, but the Java client fails without them.
 func rewrites(topicName func(id [16]byte) string) map[kmsg.Key]func(kmsg.Request, kmsg.Response) {
 	var epochs producerEpochs
 	return map[kmsg.Key]func(kmsg.Request, kmsg.Response){
@@ -61,8 +62,8 @@ func completeNewTopic(t *kmsg.CreateTopicsResponseTopic) {
 	}
 }
 
-// completeDescription adds the defaults that kfake doesn't know. If names isn't nil, it
-// adds only those.
+// completeDescription adds the default configs that kfake doesn't know to a
+// DescribeConfigs result. If names isn't nil, it adds only the named configs.
 func completeDescription(r *kmsg.DescribeConfigsResponseResource, names []string) {
 	var settings []setting
 	switch {
@@ -104,8 +105,9 @@ func nameAssignedTopics(resp kmsg.Response, topicName func([16]byte) string) {
 	}
 }
 
-// producerEpochs holds the last InitProducerId response of each transactional ID. kfake treats an
-// EndTxn from the previous epoch as a retry, and doesn't report that the producer is fenced.
+// producerEpochs holds the last InitProducerId response of each transactional
+// ID, so that the proxy can fence old producers. kfake itself treats an EndTxn
+// from the previous epoch as a retry, and doesn't return PRODUCER_FENCED.
 type producerEpochs struct{ last sync.Map }
 
 func (e *producerEpochs) note(kreq kmsg.Request, kresp kmsg.Response) {
@@ -127,8 +129,9 @@ func (e *producerEpochs) fence(kreq kmsg.Request, kresp kmsg.Response) {
 
 var groupStates = []string{"Empty", "PreparingRebalance", "CompletingRebalance", "Stable", "Dead", "Assigning", "Reconciling"}
 
-// ignoreFilterCase makes the filters of ListGroups match in any case, as Kafka's do. The
-// Java client sends the type "Classic", and kfake compares it with "classic".
+// ignoreFilterCase makes the filters of ListGroups case-insensitive, as Kafka's
+// are. The Java client sends the type "Classic", and kfake compares it with
+// "classic".
 func ignoreFilterCase(cluster *kfake.Cluster) {
 	cluster.ControlKey(int16(kmsg.ListGroups), func(kreq kmsg.Request) (kmsg.Response, error, bool) {
 		req := kreq.(*kmsg.ListGroupsRequest)

@@ -21,8 +21,9 @@ import (
 	kafkaproxy "github.com/onceline/onceline/localstack/internal/proxy/kafka"
 )
 
-// kfakeVersion returns the version of the module. A test binary has no list of
-// modules, but the names of its source files hold their module's version.
+// kfakeVersion returns the version of the kfake module. A test binary has no
+// list of modules, so there the version is taken from the path of one of
+// kfake's source files.
 func kfakeVersion() string {
 	const path = "github.com/twmb/franz-go/pkg/kfake"
 	if info, ok := debug.ReadBuildInfo(); ok {

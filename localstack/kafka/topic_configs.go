@@ -14,7 +14,7 @@ type setting struct {
 	name    string
 	kind    kmsg.ConfigType
 	value   string
-	choices []string // the valid values; nil for any of the type
+	choices []string // the valid values; nil allows any value of the type
 }
 
 const maxLong = "9223372036854775807"

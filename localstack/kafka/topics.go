@@ -26,7 +26,8 @@ type refusal struct {
 	cause error
 }
 
-// explain sets the error message of a response that has the refusal's code.
+// explain sets *message to the refusal's cause, if code is the refusal's error
+// code.
 func (r refusal) explain(code int16, message **string) {
 	if r.code != nil && r.code.Code == code {
 		*message = kmsg.StringPtr(r.cause.Error())
@@ -94,7 +95,7 @@ func (b *backend) autoCreateTopics(cluster *kfake.Cluster) {
 	}
 	cluster.ControlKey(int16(kmsg.Metadata), func(kreq kmsg.Request) (kmsg.Response, error, bool) {
 		req := kreq.(*kmsg.MetadataRequest)
-		if !req.AllowAutoTopicCreation && req.Version >= 4 { // older versions have no flag
+		if !req.AllowAutoTopicCreation && req.Version >= 4 { // versions before 4 have no such flag, and always allow it
 			return nil, nil, false
 		}
 		for _, t := range req.Topics {
@@ -103,7 +104,7 @@ func (b *backend) autoCreateTopics(cluster *kfake.Cluster) {
 			}
 			if b.denyAdmin.Load() {
 				refuseOnce(cluster, req, kfake.Fault{Topic: *t.Topic, Err: kerr.TopicAuthorizationFailed})
-			} else if checkTopicName(*t.Topic) != nil || cluster.CreateTopic(*t.Topic, -1, nil) != nil { // a.b collides with a_b
+			} else if checkTopicName(*t.Topic) != nil || cluster.CreateTopic(*t.Topic, -1, nil) != nil { // CreateTopic fails if names collide, such as a.b and a_b
 				refuseOnce(cluster, req, kfake.Fault{Topic: *t.Topic, Err: kerr.InvalidTopicException})
 			}
 		}

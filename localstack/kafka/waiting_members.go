@@ -14,8 +14,10 @@ import (
 // JoinGroup or SyncGroup response (KAF-F-620):
 //
 //   - kfake lets the member's session expire, so the emulator sends heartbeats for it.
-//   - If the member leaves while it waits in SyncGroup, kfake miscounts the group, and the
-//     next rebalance lasts until its timeout. So a follower waits outside kfake.
+//   - If the member leaves while it waits in SyncGroup, kfake miscounts the
+//     group, and the next rebalance lasts until its timeout. So the emulator
+//     holds back a follower's SyncGroup request until the group has left the
+//     state CompletingRebalance.
 type waitingMembers struct {
 	cluster   *kfake.Cluster
 	newClient func() (*kgo.Client, error)
@@ -54,15 +56,17 @@ func (w *waitingMembers) install(cluster *kfake.Cluster) {
 	})
 }
 
-// joined records a JoinGroup response before the member receives it.
+// joined records the group's leader. It is called with each JoinGroup response
+// before the member receives it.
 func (w *waitingMembers) joined(resp *kmsg.JoinGroupResponse) {
 	if resp.ErrorCode == 0 && resp.LeaderID == resp.MemberID {
 		w.leaders.Store(resp.MemberID, nil)
 	}
 }
 
-// keepAlive returns once the member no longer waits in state. It checks first after delay,
-// which then doubles up to interval. At each interval it sends a heartbeat.
+// keepAlive sends a heartbeat for the member every interval, and returns once
+// the member no longer waits in the given group state. It first checks the
+// state after delay, and doubles the delay until it reaches interval.
 func (w *waitingMembers) keepAlive(member kmsg.HeartbeatRequest, state string, delay, interval time.Duration) {
 	var client *kgo.Client
 	for ; ; delay = min(2*delay, interval) {
@@ -87,7 +91,8 @@ func (w *waitingMembers) keepAlive(member kmsg.HeartbeatRequest, state string, d
 	}
 }
 
-// isWaiting reports whether the group still has the member, its generation and the state.
+// isWaiting reports whether the member still belongs to the group, and the
+// group is still in the member's generation and in the given state.
 func (w *waitingMembers) isWaiting(member kmsg.HeartbeatRequest, state string) bool {
 	if g := w.group(member.Group); g != nil && g.Epoch == member.Generation && g.State == state {
 		for _, m := range g.Members {
@@ -99,7 +104,8 @@ func (w *waitingMembers) isWaiting(member kmsg.HeartbeatRequest, state string) b
 	return false
 }
 
-// group returns nil if the group doesn't exist or close has been called.
+// group returns kfake's description of a group. It returns nil if the group
+// doesn't exist or close has been called.
 func (w *waitingMembers) group(name string) *kfake.GroupInfo {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
@@ -109,7 +115,7 @@ func (w *waitingMembers) group(name string) *kfake.GroupInfo {
 	return w.cluster.GroupInfo(name)
 }
 
-// close must be called before the cluster is closed.
+// close stops the heartbeats. It must be called before the cluster is closed.
 func (w *waitingMembers) close() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// window is how many unread bytes one direction holds before Write blocks.
+// window is the number of unread bytes that a connection buffers in each
+// direction before Write blocks.
 const window = 4 << 20
 
 // Conn is one end of a connection. It implements [net.Conn], and returns the errors
@@ -26,7 +27,7 @@ type Conn struct {
 	closed                      bool
 	writing                     bool // a Write is in progress; writes don't interleave
 	readDeadline, writeDeadline time.Time
-	changed                     chan struct{} // closed to wake this end's calls; nil if none waits
+	changed                     chan struct{} // closed to wake the blocked calls on this end; nil if there are none
 }
 
 // link is the state that both ends share.
@@ -92,7 +93,8 @@ func (c *Conn) Read(b []byte) (int, error) {
 	}
 }
 
-// Write blocks only while the peer has 4 MiB unread.
+// Write copies b to the peer's buffer. It blocks only while the peer has 4 MiB
+// of unread data.
 func (c *Conn) Write(b []byte) (n int, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -33,8 +33,8 @@ type Network struct {
 	assigned  int // ports handed out so far
 }
 
-// Listen is [net.Listen] on this network. Only the port of the address counts, and
-// port 0 picks a free one.
+// Listen is like [net.Listen], but on this network. It ignores the host of the
+// address. Port 0 picks a free port.
 func (n *Network) Listen(network, address string) (net.Listener, error) {
 	port, err := portOf(address)
 	if err != nil {
@@ -56,8 +56,9 @@ func (n *Network) Listen(network, address string) (net.Listener, error) {
 	return l, nil
 }
 
-// DialContext is [net.Dialer.DialContext] on this network. It doesn't block: a port
-// without a listener refuses the connection. The connection is a [*Conn].
+// DialContext is like [net.Dialer.DialContext], but on this network. It doesn't
+// block. If the port has no listener, it fails with ECONNREFUSED. The returned
+// connection is a [*Conn].
 func (n *Network) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
 	port, err := portOf(address)
 	if err == nil {
@@ -77,7 +78,7 @@ func (n *Network) DialContext(ctx context.Context, network, address string) (net
 	return client, nil
 }
 
-// freePortLocked returns a port that has no listener. The caller holds n.mu.
+// freePortLocked returns a port that has no listener.
 func (n *Network) freePortLocked() int {
 	for {
 		port := firstFreePort + n.assigned%(1<<16-firstFreePort)

@@ -47,7 +47,8 @@ func Start(ctx context.Context, options ...Option) (*Emulator, error) {
 	return &Emulator{e, e, b}, nil
 }
 
-// SetupFaults calls f with the broker's faults now, and again after each Reset.
+// SetupFaults calls f with the broker's fault set now, and again after each
+// Reset, so that f can inject faults that outlast a reset.
 func (e *Emulator) SetupFaults(f func(*fault.Set)) { e.core.SetupFaults(f) }
 
 // Child is a server in a child process. It has the methods of localstack.Child.

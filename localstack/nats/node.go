@@ -12,7 +12,8 @@ import (
 	"github.com/onceline/onceline/localstack/internal/proxy"
 )
 
-// nodeBackend runs a node in this process, which is the child.
+// nodeBackend runs one node of a NATS cluster. It is used in the node's child
+// process.
 type nodeBackend struct {
 	node   config.NATSNode
 	server *server.Server

@@ -5,20 +5,22 @@ import (
 	"time"
 )
 
-// alarm marks the end of a lease or a backoff. mark is the lease number or
-// attempt count at the time that the alarm was set.
+// alarm is the time at which a lease or a retry backoff ends. mark holds the
+// item's lease number or attempt count when the alarm was set, so that an
+// obsolete alarm can be recognised.
 type alarm struct {
 	at   time.Time
 	it   *item
 	mark uint64
 }
 
-// isCurrent reports whether the alarm's lease or backoff is still current.
+// isCurrent reports whether the item is still in the lease or backoff for which
+// the alarm was set.
 func (a alarm) isCurrent() bool {
 	return a.it.state == held && a.mark == a.it.lease || a.it.state == inBackoff && a.mark == uint64(a.it.attempts)
 }
 
-// alarms is a heap by time.
+// alarms is a min-heap of alarms, ordered by time.
 type alarms []alarm
 
 func (h alarms) Len() int           { return len(h) }

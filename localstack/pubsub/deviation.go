@@ -7,8 +7,8 @@ func (q *subscription) deviates(d fault.Deviation, it *item) bool {
 		Ordered: it.lane != nil, ExactlyOnce: q.cfg.EnableExactlyOnceDelivery})
 }
 
-// mayReorder swaps the next two new unordered messages, if the fault.Reorder
-// deviation applies.
+// mayReorder swaps the next two new unordered messages, if the deviator selects
+// [fault.Reorder].
 func (q *subscription) mayReorder() {
 	next := q.fresh.items[q.fresh.head:]
 	if len(next) > 1 && next[0].state == ready && next[1].state == ready && q.deviates(fault.Reorder, next[0]) {
@@ -16,11 +16,11 @@ func (q *subscription) mayReorder() {
 	}
 }
 
-// dropsAck reports whether a deviation redelivers a message whose first
-// delivery is being acked. With exactly-once delivery the lease expires and the
-// ack fails (PS-F-16). Otherwise the ack appears to succeed (PS-F-29). It skips
-// a message whose successor has been delivered, because a real expiry would end
-// that lease too.
+// dropsAck discards the ack of a message's first delivery if the deviator
+// selects that, and reports whether it did. The message is then redelivered.
+// With exactly-once delivery the lease expires and the ack fails (PS-F-16).
+// Otherwise the ack appears to succeed (PS-F-29). It skips a message whose
+// successor has been delivered, because a real expiry would end that lease too.
 func (q *subscription) dropsAck(it *item) bool {
 	d := fault.Duplicate
 	if q.cfg.EnableExactlyOnceDelivery {

@@ -34,8 +34,9 @@ func entriesOf(req any) int {
 	return 1
 }
 
-// takeAckID removes an ack ID from a request, if it can fail alone. Only subscriptions
-// with exactly-once delivery report a result per ack ID.
+// takeAckID removes the ack ID at index entry from a request, so that a fault
+// can fail only that ID. ok is false unless the subscription has exactly-once
+// delivery, because only those subscriptions report a result per ack ID.
 func (s *Server) takeAckID(req any, entry int) (id string, ok bool) {
 	r, ok := req.(ackRequest)
 	if !ok || entry < 0 {
@@ -59,7 +60,8 @@ func (s *Server) takeAckID(req any, entry int) (id string, ok bool) {
 	return id, true
 }
 
-// failAckID applies the rest of a request, and adds id to the ack IDs that failed.
+// failAckID applies a request from which takeAckID has removed id. It returns
+// an error that lists id with any other ack IDs that failed.
 func failAckID(ctx context.Context, f fault.Fault, id string, req any, handler grpc.UnaryHandler) error {
 	if f.Cut {
 		defer cut(ctx)

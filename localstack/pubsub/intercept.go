@@ -174,8 +174,8 @@ func withholdResponse(ctx context.Context, cutToo bool) error {
 		cut(ctx)
 	}
 	<-ctx.Done()
-	// The server may notice the deadline before the client does. The client then
-	// gets this error, which is the same as from its own transport.
+	// The server may notice the deadline before the client does. Return the
+	// same error that the client's own transport would report.
 	return status.FromContextError(ctx.Err()).Err()
 }
 
@@ -217,7 +217,7 @@ func entityOf(req any) string {
 		return r.GetSubscription()
 	case interface{ GetTopic() string }:
 		if n, ok := req.(interface{ GetName() string }); ok {
-			return n.GetName() // a Subscription, which names its topic too
+			return n.GetName() // a Subscription has a topic too, but is identified by its name
 		}
 		return r.GetTopic()
 	case interface{ GetTopic() *pb.Topic }:
@@ -234,8 +234,9 @@ func entityOf(req any) string {
 	return ""
 }
 
-// requestMatches reports whether a request is about match: the ID or the full name of its
-// topic or subscription, or of that subscription's topic.
+// requestMatches reports whether a Fault.Match selects a request. match may be
+// the ID or the full name of the request's topic or subscription, or of that
+// subscription's topic.
 func (s *Server) requestMatches(req any, match string) bool {
 	return s.entityMatches(entityOf(req), match)
 }
@@ -258,7 +259,8 @@ func (s *Server) traceLine(line string) {
 	}
 }
 
-// traceRequest traces a request.
+// traceRequest writes a trace line with the method, the entity, the number of
+// messages and the result.
 func (s *Server) traceRequest(method string, req, res any, err error) {
 	if !s.traced() {
 		return

@@ -1,7 +1,8 @@
 package pubsub
 
-// lane holds the messages of one ordering key, in order. Only one batch is
-// outstanding at a time, except that the stream that holds it may receive more.
+// lane holds the messages of one ordering key, in order. While some of its
+// messages are leased, only the stream that holds them may receive further
+// ones.
 //
 // If a message is redelivered, the later messages are redelivered too (PS-F-21,
 // PS-F-38). After a lease expires this happens at once, because the later
@@ -14,9 +15,9 @@ type lane struct {
 	base    uint64  // position of items[0]
 	at      uint64  // position of the next message to deliver
 	held    int
-	owner   *puller // the stream that holds the leased messages; nil for a Pull
-	rewound bool    // an outstanding message must be redelivered
-	active  bool    // in sub.active
+	owner   *puller // the stream that holds the leased messages; nil if a unary Pull holds them
+	rewound bool    // a delivered message must be redelivered, so the lane waits until no message is leased
+	active  bool    // the lane is in sub.active
 }
 
 func (q *subscription) laneOf(key string) *lane {
@@ -65,9 +66,10 @@ func (l *lane) next(p *puller, more bool) *item {
 	return nil
 }
 
-// redeliver reports whether an acked item is redelivered after an earlier item
-// of its key. It is, except with exactly-once delivery, where an ack is final
-// (PS-F-08).
+// redeliver reports whether an acked item must be delivered again because an
+// earlier item of its key is being redelivered. If so, it counts the item as
+// unacked again. With exactly-once delivery it returns false, because an ack is
+// final (PS-F-08).
 func (l *lane) redeliver(it *item) bool {
 	if l.sub.cfg.EnableExactlyOnceDelivery || !it.ackedEarly {
 		return false
@@ -102,7 +104,8 @@ func (l *lane) rewind(it *item) {
 	}
 }
 
-// revoke ends the leases of the items after one whose lease has expired.
+// revoke ends the leases of all later items in the lane. It is called when the
+// lease of the given item has expired.
 func (l *lane) revoke(it *item) {
 	for _, o := range l.items[it.at+1-l.base:] {
 		if o.state == held {

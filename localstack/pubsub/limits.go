@@ -14,17 +14,17 @@ import (
 
 // The service's limits.
 const (
-	maxMessages = 1000       // of a publish request (PS-F-05)
+	maxMessages = 1000       // messages per publish request (PS-F-05)
 	maxPublish  = 10_000_000 // bytes of a publish request (PS-F-05)
 	maxAttrs    = 100        // attributes of a message (PS-F-35)
 	maxAttrKey  = 256        // bytes
 	maxAttr     = 1024       // bytes of a value
 	maxKey      = 1024       // bytes of an ordering key (PS-F-20)
-	maxPull     = 1000       // messages of a response; the service may return fewer than requested
+	maxPull     = 1000       // messages per response; the service may return fewer than requested
 
-	// maxResponse bounds the bytes of the messages in a response. The service allows 10 MB,
-	// but with PUBSUB_EMULATOR_HOST the Python client keeps gRPC's limit of 4 MiB. The
-	// remainder is for ack IDs.
+	// maxResponse bounds the bytes of the messages in a response. The service
+	// allows 10 MB, but with PUBSUB_EMULATOR_HOST the Python client keeps
+	// gRPC's limit of 4 MiB. The fourth MiB leaves room for ack IDs.
 	maxResponse = 3 << 20
 
 	minDeadline, maxDeadline = 10, 600 // seconds (PS-F-09)

@@ -32,7 +32,8 @@ func (q *subscription) wakeAllWaiters() {
 	}
 }
 
-// pending reports whether messages may be available for the next waiter.
+// pending reports whether the subscription may have messages to deliver, in
+// which case the next waiter should be woken.
 func (q *subscription) pending() bool {
 	return q.fresh.len() > 0 || q.redeliveries.len() > 0 || q.active.len() > 0
 }
@@ -142,7 +143,7 @@ type puller struct {
 	maxMessages, maxBytes int
 	full                  bool // the stream is at its flow control limit
 	lease                 time.Duration
-	pings                 int // keep-alives to be answered
+	pings                 int // the client's keep-alive requests that still need a response
 	keepAlive             bool
 }
 
@@ -235,12 +236,13 @@ func (s *Server) receiveFrom(ss pb.Subscriber_StreamingPullServer, q *subscripti
 		s.mu.Unlock()
 		var err error
 		if r, err = ss.Recv(); err != nil {
-			return nil // the client is done, or gone
+			return nil // the client closed its side or disconnected
 		}
 	}
 }
 
-// sendTo sends messages until ctx ends or the subscription does.
+// sendTo sends messages on a stream until ctx ends or the subscription can no
+// longer be pulled from.
 func (s *Server) sendTo(ctx context.Context, ss pb.Subscriber_StreamingPullServer, q *subscription, p *puller, w *waiter) error {
 	for {
 		s.mu.Lock()

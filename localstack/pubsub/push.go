@@ -19,8 +19,9 @@ import (
 const (
 	pushWorkers = 8 // concurrent requests of one subscription
 
-	// A subscription without a retry policy waits this long after a failed push (PS-F-143).
-	// The service slows down the whole subscription, and the emulator only the message.
+	// The range of the backoff after a failed push, for a subscription without
+	// a retry policy (PS-F-143). The service slows down the whole subscription,
+	// but the emulator delays only the message.
 	minPushBackoff, maxPushBackoff = 100 * time.Millisecond, time.Minute
 )
 
@@ -52,8 +53,9 @@ func (q *subscription) configureLocked(cfg *pb.Subscription) {
 	}
 }
 
-// push delivers one message at a time, until the subscription or the server stops pushing.
-// A key's messages stay in order, because take leases no second one while the first is out.
+// push delivers one message at a time, until the subscription or the server
+// stops pushing. A key's messages stay in order, because takeMessages doesn't
+// lease a key's next message while the previous one is leased.
 func (q *subscription) push() {
 	s := q.server
 	w := &waiter{wake: make(chan struct{}, 1)}
@@ -92,7 +94,9 @@ func (q *subscription) push() {
 
 // post sends one message and reports whether the endpoint acknowledged it.
 func (s *Server) post(ctx context.Context, cfg *pb.Subscription, m *pb.ReceivedMessage) bool {
-	// A setup function may have created the subscription before Serve saw the listener.
+	// Check the endpoint again. A setup function may have created the
+	// subscription before Serve learned that the listener is not on the
+	// loopback interface.
 	err := s.checkEndpoint(cfg.PushConfig.PushEndpoint)
 	var request *http.Request
 	if err == nil {
@@ -154,7 +158,8 @@ type pushEnvelope struct {
 	Subscription    string      `json:"subscription"`
 }
 
-// pushMessage has its ID and time in both spellings, as the service sends them.
+// pushMessage is the message in a push request. Like the service, it has the ID
+// and the publish time in both camel case and snake case.
 type pushMessage struct {
 	Attributes       map[string]string `json:"attributes,omitempty"`
 	Data             []byte            `json:"data,omitempty"`

@@ -13,31 +13,32 @@ import (
 )
 
 // subscription is a subscription and its messages. The server's lock guards all
-// fields. cfg is replaced on update and never modified.
+// fields, and must be held to call the methods, except push and fireAlarms. cfg
+// is replaced on update and never modified.
 type subscription struct {
 	server  *Server
 	topic   *topic // nil after deletion or detachment
 	cfg     *pb.Subscription
 	accepts func(attributes map[string]string) bool
 	gone    bool
-	used    time.Time // of the last request, for the expiration policy
+	used    time.Time // time of the last request, for the expiration policy
 
 	fresh        fifo[*item]      // ready unordered messages that were never delivered
 	redeliveries fifo[*item]      // ready messages that are to be redelivered
 	lanes        map[string]*lane // by ordering key
-	active       fifo[*lane]      // lanes that may have something ready
+	active       fifo[*lane]      // lanes that may have a message to deliver
 
-	leases map[uint64]*item // each unsettled message by its latest lease
-	stale  map[uint64]*item // messages by their earlier leases; unused with exactly-once delivery
+	leases map[uint64]*item // unsettled messages, keyed by their latest lease number
+	stale  map[uint64]*item // unsettled messages, keyed by their earlier lease numbers; unused with exactly-once delivery
 	last   uint64           // the last assigned lease number
 	all    fifo[*item]      // in order of publishing, for Seek and retention
-	open   int              // items that are not done
+	open   int              // the number of items that are not done
 
 	due     alarms
 	timer   *clock.Timer
 	ringAt  time.Time
 	waiters []*waiter
-	pushers int // goroutines that run push
+	pushers int // the number of goroutines that run push
 }
 
 // state is the delivery state of an item.
@@ -56,7 +57,7 @@ type item struct {
 	size     int
 	attempts int32
 	state    state
-	queued   bool   // in fresh or again
+	queued   bool   // the item is in fresh or redeliveries
 	lease    uint64 // 0 if the message has no current ack ID
 	deadline time.Time
 	holder   *puller  // the stream that holds the lease, if any
@@ -69,7 +70,7 @@ type item struct {
 
 func newSubscription(s *Server, t *topic, cfg *pb.Subscription) *subscription {
 	return &subscription{server: s, topic: t, cfg: cfg, used: s.clock.Now(),
-		last:  s.lastLease, // an ack ID of a deleted subscription must not match a message of its successor
+		last:  s.lastLease, // continue the numbering, so that an old ack ID can't match a message of a recreated subscription
 		lanes: map[string]*lane{}, leases: map[uint64]*item{}, stale: map[uint64]*item{}}
 }
 
@@ -112,8 +113,9 @@ func (q *subscription) queue(it *item) {
 	}
 }
 
-// take leases messages to p, up to the count most and the size bytes. p is nil
-// for a Pull.
+// take leases and returns at most the given number of messages. Their total
+// size stays within bytes, except that the first message is always taken. p is
+// the receiving stream, or nil for a Pull or a push.
 func (q *subscription) take(p *puller, most, bytes int, lease time.Duration) []*pb.ReceivedMessage {
 	q.applyRetention()
 	defer q.arm()
@@ -175,7 +177,8 @@ func (q *subscription) take(p *puller, most, bytes int, lease time.Duration) []*
 	return out
 }
 
-// leaseItem leases an item.
+// leaseItem starts a new lease on an item until deadline, and fills in r for
+// its delivery.
 func (q *subscription) leaseItem(it *item, r *pb.ReceivedMessage, p *puller, deadline time.Time) {
 	if it.lease != 0 {
 		delete(q.leases, it.lease)
@@ -326,14 +329,15 @@ func (q *subscription) applyRetention() {
 		q.all.pop()
 		if it.state != done {
 			if it.lease == 0 {
-				it.lease = q.last + 1 // an unused lease number, for ack to delete
+				it.lease = q.last + 1 // ack deletes the lease from a map, so give it an unused number
 			}
 			q.ack(it)
 		}
 	}
 }
 
-// retention is how long unacked messages are kept, or acked ones for Seek.
+// retention returns how long messages are kept: the longer of the
+// subscription's and the topic's retention durations.
 func (q *subscription) retention() time.Duration {
 	d := q.cfg.MessageRetentionDuration.AsDuration()
 	if q.topic != nil && q.topic.cfg.MessageRetentionDuration != nil {

@@ -26,13 +26,14 @@ import (
 // route maps a REST request to a gRPC method.
 type route struct {
 	verb    string
-	path    *regexp.Regexp // its one group is the value of field
-	field   string         // such as "name" or "topic.name"
+	path    *regexp.Regexp // has one capture group, which is the value of field
+	field   string         // the request field that the path sets, such as "name" or "topic.name"
 	body    string         // the field that the body fills; "*" for the whole request
 	handler grpc.MethodHandler
 }
 
-// routes come from the HTTP annotations in Google's service definition.
+// routes returns the REST routes, which it builds from the HTTP annotations in
+// Google's service definition.
 var routes = sync.OnceValue(func() (all []route) {
 	template := regexp.MustCompile(`^(.*)\{(.*)=(.*)\}(.*)$`)
 	for _, service := range []grpc.ServiceDesc{pb.Publisher_ServiceDesc, pb.Subscriber_ServiceDesc} {
@@ -64,7 +65,7 @@ func (s *Server) serveREST(c net.Conn, info peerInfo) {
 			}
 		},
 	}
-	_ = server.Serve(&singleListener{conn: c}) // fails at the second Accept, while c is still served
+	_ = server.Serve(&singleListener{conn: c}) // returns at the second Accept, but keeps serving c in the background
 	<-closed
 }
 
@@ -145,7 +146,8 @@ func (route route) decode(r *http.Request, name string, request proto.Message) e
 	if err != nil {
 		return err
 	}
-	// Unknown parameters are those of all Google APIs, such as alt and prettyPrint.
+	// Ignore unknown parameters, because all Google APIs accept common ones
+	// such as alt and prettyPrint.
 	fromURL := request.ProtoReflect().New().Interface()
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(text, fromURL); err != nil {
 		return err
@@ -154,14 +156,15 @@ func (route route) decode(r *http.Request, name string, request proto.Message) e
 	return nil
 }
 
-// httpStatuses is the mapping in google/rpc/code.proto. Other codes are 500.
+// httpStatuses maps gRPC codes to HTTP statuses, as google/rpc/code.proto does.
+// Other codes become 500.
 var httpStatuses = map[codes.Code]int{
 	codes.InvalidArgument: 400, codes.FailedPrecondition: 400, codes.OutOfRange: 400, codes.Unauthenticated: 401,
 	codes.PermissionDenied: 403, codes.NotFound: 404, codes.AlreadyExists: 409, codes.Aborted: 409,
 	codes.ResourceExhausted: 429, codes.Canceled: 499, codes.Unimplemented: 501, codes.Unavailable: 503, codes.DeadlineExceeded: 504,
 }
 
-// writeError writes the JSON error of Google's APIs.
+// writeError writes st in the JSON error format of Google's APIs.
 func writeError(w http.ResponseWriter, st *status.Status) {
 	e := struct {
 		Code    int               `json:"code"`

@@ -20,8 +20,9 @@ type snapshot struct {
 	taken   time.Time       // messages published later count as unacked too
 }
 
-// A snapshot expires snapshotLife after its oldest unacked message was published. One that
-// would expire within minSnapshotLife is refused (PS-F-701).
+// A snapshot expires snapshotLife after its oldest unacked message was
+// published. CreateSnapshot refuses a snapshot that would expire within
+// minSnapshotLife (PS-F-701).
 const (
 	snapshotLife    = 7 * 24 * time.Hour
 	minSnapshotLife = time.Hour

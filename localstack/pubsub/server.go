@@ -23,9 +23,9 @@ import (
 // Option is an option of New.
 type Option func(*Server)
 
-// Trace calls line for each request, with the method, entity, message count and
-// result, but no message content. line may be called concurrently and must not
-// block.
+// Trace calls line with a line of text for each request. The text has the
+// method, entity, message count and result, but no message content. line may be
+// called concurrently and must not block.
 func Trace(line func(string)) Option { return func(s *Server) { s.trace = line } }
 
 // TraceWhen enables [Trace] only while on returns true. Otherwise no lines are
@@ -48,9 +48,9 @@ func IgnoreStaleAcks() Option { return func(s *Server) { s.ignoreStale = true } 
 // forwarded (PS-F-44). By default the agent has the roles.
 func DenyServiceAgent() Option { return func(s *Server) { s.agentDenied = true } }
 
-// Region names the region that all requests reach. A publish with an ordering key then fails
-// if the topic's storage policy excludes that region (PS-F-602). By default, storage policies
-// have no effect.
+// Region sets the region in which the emulator pretends to run. A publish with
+// an ordering key then fails if the topic's storage policy excludes that region
+// (PS-F-602). By default, storage policies have no effect.
 func Region(name string) Option { return func(s *Server) { s.region = name } }
 
 // Server is a Pub/Sub emulator that serves all projects. Its methods are safe
@@ -65,9 +65,9 @@ type Server struct {
 	trace   func(string)
 	traceOn func() bool
 
-	strict      bool // RefuseLateAcks
-	ignoreStale bool // IgnoreStaleAcks
-	agentDenied bool // DenyServiceAgent
+	strict      bool // set by RefuseLateAcks
+	ignoreStale bool // set by IgnoreStaleAcks
+	agentDenied bool // set by DenyServiceAgent
 	region      string
 
 	adminQuota, exactlyOnceQuota *quota.Limiter // nil without Quotas
@@ -75,7 +75,7 @@ type Server struct {
 	allows   func(permission string) bool // nil without Authorize
 	withheld atomic.Uint32                // the Roles that Restrict has taken away
 
-	pushHosts  []string    // PushHosts
+	pushHosts  []string    // set by PushHosts
 	exposed    atomic.Bool // a listener is not on the loopback interface
 	pushClient *http.Client
 	pushing    sync.WaitGroup
@@ -144,9 +144,9 @@ func (s *Server) Clock() *clock.Clock { return s.clock }
 // Faults returns the server's fault set.
 func (s *Server) Faults() *fault.Set { return &s.faults }
 
-// Inject arms a fault. docs/reference/brokers/pubsub.md lists the requests that
-// it can match. An invalid fault never matches, and the injection's Err method
-// returns the reason.
+// Inject activates a fault. docs/reference/brokers/pubsub.md lists the requests
+// that it can match. An invalid fault never matches, and the injection's Err
+// method returns the reason.
 func (s *Server) Inject(f fault.Fault) *fault.Injection { return s.faults.Inject(f, checkFault(f)) }
 
 // Restart closes all connections and ends their calls, without waiting for
@@ -191,14 +191,16 @@ func (s *Server) Close(ctx context.Context) error {
 	}
 }
 
-// plaintext is the insecure gRPC transport. It tracks the connections, so that
-// a call can close its own. It also diverts REST connections.
+// plaintext implements gRPC's transport credentials without TLS. Its handshake
+// records each connection, so that a fault can close it, and hands HTTP/1.1
+// connections to the REST server.
 type plaintext struct {
 	credentials.TransportCredentials
 	server *Server
 }
 
-// peerInfo carries the connection to the calls on it.
+// peerInfo is the AuthInfo of a connection. It lets a handler find the
+// connection of its call.
 type peerInfo struct {
 	credentials.AuthInfo
 	conn *conn
@@ -229,7 +231,7 @@ func (p *plaintext) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInf
 	if string(preface) == http2Preface {
 		return c, peerInfo{info, c}, nil
 	}
-	_ = c.SetDeadline(time.Time{}) // gRPC has set one for the handshake
+	_ = c.SetDeadline(time.Time{}) // clear the deadline that gRPC set for the handshake
 	p.server.serveREST(c, peerInfo{info, c})
 	return nil, nil, credentials.ErrConnDispatched
 }

@@ -13,14 +13,14 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 )
 
-// Error details for ack IDs that an exactly-once subscription can't settle
-// (PS-F-13, PS-F-38).
+// The error details for ack IDs that an exactly-once subscription can't settle
+// (PS-F-13, PS-F-38), and the attributes of a dead-lettered message.
 const (
 	reasonFailure   = "EXACTLY_ONCE_ACKID_FAILURE"
 	domain          = "pubsub.googleapis.com"
 	invalidAckID    = "PERMANENT_FAILURE_INVALID_ACK_ID"
 	unorderedAckID  = "TRANSIENT_FAILURE_UNORDERED_ACK_ID"
-	attrDeliveries  = "CloudPubSubDeadLetterSourceDeliveryCount" // PS-F-37, and the next three
+	attrDeliveries  = "CloudPubSubDeadLetterSourceDeliveryCount" // this and the next three: PS-F-37
 	attrSource      = "CloudPubSubDeadLetterSourceSubscription"
 	attrProject     = "CloudPubSubDeadLetterSourceSubscriptionProject"
 	attrPublishTime = "CloudPubSubDeadLetterSourceTopicPublishTime"

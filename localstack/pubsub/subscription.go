@@ -178,7 +178,8 @@ func (s *Server) UpdateSubscription(_ context.Context, r *pb.UpdateSubscriptionR
 	return cfg, nil
 }
 
-// ModifyPushConfig sets the push endpoint. An empty one makes a pull subscription.
+// ModifyPushConfig sets the push endpoint. An empty endpoint turns the
+// subscription into a pull subscription.
 func (s *Server) ModifyPushConfig(ctx context.Context, r *pb.ModifyPushConfigRequest) (*emptypb.Empty, error) {
 	_, err := s.UpdateSubscription(ctx, &pb.UpdateSubscriptionRequest{
 		Subscription: &pb.Subscription{Name: r.Subscription, PushConfig: r.PushConfig},

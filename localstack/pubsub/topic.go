@@ -20,7 +20,8 @@ type topic struct {
 	subs []*subscription
 }
 
-// deletedTopic is the topic of a subscription whose topic is gone.
+// deletedTopic is the topic name that a subscription reports after its topic
+// was deleted.
 const deletedTopic = "_deleted-topic_"
 
 // CreateTopic implements the Publisher service.

@@ -9,7 +9,8 @@ import (
 	"github.com/onceline/onceline/localstack/rabbitmq/amqp"
 )
 
-// channel is one session within a connection. The server's lock guards it.
+// channel is an AMQP channel of a connection. The server's lock guards it, and
+// must be held to call its methods.
 type channel struct {
 	c      *conn
 	id     uint16
@@ -17,11 +18,11 @@ type channel struct {
 	closed bool // close was sent or confirmed; only close-ok is handled
 
 	consumers map[string]*consumer
-	order     []*consumer // consumers in the order of creation
+	order     []*consumer // the same consumers, in the order of creation
 	nextTag   uint64
 	unacked   unacked
-	prefetch  int // limit for new consumers; 0 is no limit
-	global    int // prefetch limit of the whole channel; 0 is no limit
+	prefetch  int // prefetch limit for new consumers; 0 means no limit
+	global    int // prefetch limit of the whole channel; 0 means no limit
 	inflight  int // unacked deliveries to consumers
 	lastQueue string
 	replies   *queue // direct reply-to queue
@@ -34,10 +35,12 @@ type channel struct {
 	held          bool         // a fault is delaying the channel's requests
 	delayedFrames []amqp.Frame // frames that arrived while held
 
-	ticking *clock.Timer // checks the consumer timeout in V3
+	ticking *clock.Timer // the timer that checks the consumer timeout in V3
 }
 
-// newChannel opens a channel by its first frame.
+// newChannel creates a channel for frame f, which must be channel.open. If it
+// is not, or the connection has too many channels, newChannel closes the
+// connection and returns nil.
 func (c *conn) newChannel(f amqp.Frame) *channel {
 	d := amqp.NewDecoder(f.Payload)
 	m := amqp.Method(d.Uint32())

@@ -6,15 +6,16 @@ import (
 	"github.com/onceline/onceline/localstack/rabbitmq/amqp"
 )
 
-// confirms holds a channel's unsent publisher confirms. They are collected over
-// a batch of input and, if possible, sent as one frame (RMQ-F-07).
+// confirms holds a channel's unsent publisher confirms. They are collected
+// while one batch of input is handled and, if possible, sent as one frame
+// (RMQ-F-07).
 type confirms struct {
 	on    bool
-	next  uint64 // the number of the next message
+	next  uint64 // the sequence number of the next published message
 	first uint64 // start of the range of unsent confirms; 0 if none
 	last  uint64
 	nack  bool // the range is nacked, not acked
-	holes bool // a confirm was dropped, so later ones must not set multiple
+	holes bool // a fault dropped a confirm, so later confirms must not set the multiple flag
 }
 
 // confirm queues an ack if all queues accepted the message, and otherwise a
@@ -31,7 +32,7 @@ func (ch *channel) confirm(seq uint64, ok bool) {
 	f.last = seq
 }
 
-// withhold records that message seq is never confirmed.
+// withhold records that a fault drops the confirm of message seq.
 func (f *confirms) withhold(seq uint64) {
 	if seq != 0 {
 		f.holes = true

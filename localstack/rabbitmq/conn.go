@@ -27,12 +27,13 @@ const (
 )
 
 // conn is a client connection. Except for out, nc and the heartbeat counters,
-// its fields are guarded by the server's lock or used only by the reader.
+// its fields are guarded by the server's lock or used only by the reader
+// goroutine.
 type conn struct {
 	s     *Server
 	nc    net.Conn
 	out   output
-	dirty bool // in the server's list of connections with new output
+	dirty bool // the connection has new output, and is in Server.dirty
 
 	state      connState
 	vhost      *vhost
@@ -180,7 +181,8 @@ func (c *conn) badFrame(err error) {
 	c.state = ended // the start of the next frame is unknown
 }
 
-// send appends output.
+// send lets f append to the connection's output, and schedules the writer to be
+// woken at the end of the turn.
 func (c *conn) send(f func(b []byte) []byte) {
 	if c.out.add(f) && !c.dirty {
 		c.dirty = true
@@ -206,7 +208,8 @@ func (c *conn) sendMethod(channel uint16, m amqp.Method, fields func(b []byte) [
 	})
 }
 
-// handleFrame handles one frame.
+// handleFrame validates a frame, and passes it to its channel or to
+// handleControlFrame.
 func (c *conn) handleFrame(f amqp.Frame) {
 	if f.Type == amqp.FrameHeartbeat {
 		if f.Channel != 0 || len(f.Payload) > 0 {
@@ -233,7 +236,8 @@ func (c *conn) handleFrame(f amqp.Frame) {
 	ch.handleFrame(f)
 }
 
-// handleControlFrame handles a frame of the connection itself.
+// handleControlFrame handles a frame on channel 0, and any frame that arrives
+// while the connection is not open.
 func (c *conn) handleControlFrame(f amqp.Frame) {
 	if f.Type != amqp.FrameMethod {
 		if c.state == running {
@@ -286,8 +290,8 @@ func (c *conn) controlMethod(m amqp.Method, d amqp.Decoder) {
 // fail sends connection.close, which the client must confirm.
 func (c *conn) fail(e *exception) { c.failWithin(e, closeOkTimeout) }
 
-// failWithin is like fail, but disconnects the client if it hasn't confirmed
-// the close after patience.
+// failWithin sends connection.close, and disconnects the client if it hasn't
+// confirmed the close within the given time.
 func (c *conn) failWithin(e *exception, patience time.Duration) {
 	if c.state == closing || c.state == ended {
 		return

@@ -16,11 +16,11 @@ type consumer struct {
 	exclusive bool
 	prefetch  int
 	priority  int
-	timeout   int64 // consumer timeout in ms; 0 is none
+	timeout   int64 // consumer timeout in milliseconds; 0 means none
 	inflight  int
 	late      int  // timed-out deliveries that the client has not settled yet
 	removed   bool // removed from the queue
-	suspended bool // its connection is ending
+	suspended bool // the consumer gets no more deliveries, usually because its connection is ending
 	reader    streamReader
 }
 
@@ -147,7 +147,7 @@ func (ch *channel) consume(d *amqp.Decoder) *exception {
 		}
 	case q.quorum && ch.global > 0:
 		return refuse(amqp.NotImplemented, "%s does not support global qos", q.text())
-	case q.quorum: // ignores the exclusive flag
+	case q.quorum: // a quorum queue ignores the exclusive flag
 	case exclusive && len(q.consumers) > 0, slices.ContainsFunc(q.consumers, func(o *consumer) bool { return o.exclusive }):
 		return refuse(amqp.AccessRefused, "%s in exclusive use", q.text())
 	}

@@ -24,8 +24,8 @@ type death struct {
 	exchange string
 	keys     []string
 	count    int64
-	time     int64 // of the first death, in Unix seconds
-	ttl      int64 // the message's own TTL at that time; -1 is none
+	time     int64 // time of the first such dead-lettering, in Unix seconds
+	ttl      int64 // the message's own TTL at that time, in milliseconds; -1 means none
 }
 
 // deadLetterRetry is how often a quorum queue with at-least-once dead-lettering
@@ -39,8 +39,9 @@ type forwarding struct {
 }
 
 // deadLetter sends a message that was taken from the queue to the queue's
-// dead-letter exchange. Without one the message is dropped. So is one that a target
-// refuses, unless the queue dead-letters at least once (RMQ-F-17).
+// dead-letter exchange. If the queue has no such exchange, the message is
+// dropped. It is also dropped if a target queue refuses it, unless the queue
+// dead-letters at least once (RMQ-F-17).
 func (q *queue) deadLetter(it item, reason string) {
 	if q.deadLetters {
 		q.forward(forwarding{m: it.deadLetterCopy(q, reason)})
@@ -56,7 +57,7 @@ func (q *queue) forward(f forwarding) {
 	for _, to := range targets {
 		switch {
 		case slices.Contains(f.accepted, to):
-		case f.m.isDeadLetterCycle(to): // a cycle without a rejection drops the message
+		case f.m.isDeadLetterCycle(to): // RabbitMQ drops a message that cycles without a rejection
 		case to.enqueue(f.m, true):
 			f.accepted = append(f.accepted, to)
 		default:

@@ -35,7 +35,7 @@ func (d *deque[T]) pushFront(v T) {
 	*d.at(0) = v
 }
 
-// popFront takes the first element; there must be one.
+// popFront removes and returns the first element. The deque must not be empty.
 func (d *deque[T]) popFront() T {
 	var zero T
 	p := d.at(0)

@@ -21,9 +21,10 @@
 //	Settle   basic.ack, basic.nack, basic.reject, which have no response; tx.commit
 //	Admin    exchange.* and queue.*
 //
-// Fault.API selects any method by name, such as "basic.qos". Fault.Match is a queue,
-// exchange or routing key that the request names, or a queue that a publish reaches.
-// Fault.Code is a reply code: 404 closes the channel and 541 the connection. Zero nacks a
-// publish with confirms, and is otherwise 541. A lost confirm is never sent later, and a
-// delayed request blocks the rest of its channel.
+// Fault.API selects any method by name, such as "basic.qos". Fault.Match is a
+// queue, exchange or routing key that the request names, or a queue that a
+// publish reaches. Fault.Code is a reply code: 404 closes the channel and 541
+// the connection. Code 0 nacks a publish if confirms are on, and otherwise acts
+// like 541. A lost confirm is never sent later, and a delayed request blocks
+// the rest of its channel.
 package rabbitmq

@@ -58,7 +58,8 @@ func (s *Server) Bind(b Binding) error {
 	})
 }
 
-// administer runs do on a channel that has no client and no user.
+// administer runs do on a temporary channel of the virtual host. The channel
+// has no client and no user, so no permissions apply.
 func (s *Server) administer(vhost string, do func(*channel) *exception) (err error) {
 	s.runTurn(func() {
 		v := s.vhosts[vhost]
@@ -71,8 +72,8 @@ func (s *Server) administer(vhost string, do func(*channel) *exception) (err err
 	return err
 }
 
-// Entities lists the queues, and the exchanges that aren't built in. Outside the virtual
-// host "/" a name is VHOST/NAME.
+// Entities lists the queues, and the exchanges that aren't built in. An entity
+// outside the virtual host "/" is listed as VHOST/NAME.
 func (s *Server) Entities() (list []entity.Info) {
 	s.runTurn(func() {
 		held := map[*queue]int64{}
@@ -88,7 +89,7 @@ func (s *Server) Entities() (list []entity.Info) {
 		for _, v := range s.vhosts {
 			prefix := strings.TrimPrefix(v.name+"/", "//")
 			for name, q := range v.queues {
-				if q.stream { // the stream server lists it
+				if q.stream { // the stream server lists streams
 					continue
 				}
 				list = append(list, entity.Info{Kind: "queue", Name: prefix + name, Messages: int64(q.count) + held[q], InFlight: held[q]})

@@ -45,7 +45,8 @@ func argText(v any, ok bool) string {
 	return fmt.Sprintf("the value '%v' of type '%s'", v, typeName(v))
 }
 
-// typeName is a field type's name in RabbitMQ's errors.
+// typeName returns the name that RabbitMQ's errors use for the type of a field
+// value.
 func typeName(v any) string {
 	switch v.(type) {
 	case nil:

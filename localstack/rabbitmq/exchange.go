@@ -18,23 +18,23 @@ type exchange struct {
 	autoDelete bool
 	internal   bool
 	args       amqp.Table
-	alternate  string // exchange for unroutable messages; "" is none
+	alternate  string // the exchange for unroutable messages; "" if there is none
 
 	bindings []*binding // in the order of creation
-	sources  int        // bindings of other exchanges to this one
+	sources  int        // the number of bindings from other exchanges to this one
 
-	routes map[string][]*queue // cache by routing key, valid for topology version asOf
+	routes map[string][]*queue // cached routes by routing key; valid while asOf equals vhost.topology
 	asOf   uint64
 }
 
-// binding leads from an exchange to a queue or to an exchange.
+// binding routes messages from an exchange to a queue or to another exchange.
 type binding struct {
 	key   string
 	args  amqp.Table
 	raw   []byte // encoded args, for comparing bindings
 	queue *queue
 	to    *exchange
-	match headerMatch // of a headers exchange
+	match headerMatch // the condition, if the source is a headers exchange
 }
 
 // find returns the index of the binding that equals b, or -1.

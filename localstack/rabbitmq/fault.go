@@ -9,8 +9,9 @@ import (
 	"github.com/onceline/onceline/localstack/rabbitmq/amqp"
 )
 
-// faultClasses returns the fault classes of a method. Methods that manage a
-// connection or channel have none, so a fault can only match them by name.
+// faultClasses returns the operation classes by which faults select a method.
+// Methods that manage a connection or channel have none, so only Fault.API can
+// select them.
 func faultClasses(m amqp.Method) fault.Ops {
 	switch m {
 	case amqp.BasicPublish:
@@ -77,7 +78,7 @@ func (ch *channel) injectFault(inj *fault.Injection, m amqp.Method, apply func()
 	case fault.LoseResponse:
 		ch.muted = true
 		lost := apply()
-		if lost != nil { // the close is lost too
+		if lost != nil { // the request failed, so drop the close frame too
 			ch.c.muted = true
 			ch.fail(lost)
 			ch.c.muted = false
@@ -148,7 +149,8 @@ func (ch *channel) delayRequest(inj *fault.Injection, apply func() *exception) {
 	})
 }
 
-// publishUnderFault is like accept, but injects a fault if one matches.
+// publishUnderFault passes a message to acceptPublish, unless a fault matches
+// the publish. Then it injects that fault.
 func (ch *channel) publishUnderFault(m *message, mandatory, immediate bool, size uint64) *exception {
 	var queues []*queue
 	concerns := func(name string) bool {
@@ -197,7 +199,8 @@ func (ch *channel) publishUnderFault(m *message, mandatory, immediate bool, size
 	return e
 }
 
-// noteDelivery reports a delivery under the queue's name in Entities.
+// noteDelivery reports a delivery to the fault set's deviator. It names the
+// queue as [Server.Entities] does.
 func (ch *channel) noteDelivery(q *queue, it item) {
 	if ch.c.s.faults.HasDeviator() {
 		ch.c.s.faults.NoteDelivery(strings.TrimPrefix(q.v.name+"/", "//")+q.name, it.redelivered)

@@ -10,7 +10,9 @@ import (
 	"github.com/onceline/onceline/localstack/rabbitmq/amqp"
 )
 
-// greet answers the protocol header.
+// greet responds to the client's protocol header with connection.start. If the
+// header is not that of AMQP 0-9-1, it sends the right header and ends the
+// connection.
 func (c *conn) greet(header [8]byte) {
 	if header != amqp.Protocol {
 		c.send(func(b []byte) []byte { return append(b, amqp.Protocol[:]...) })
@@ -67,7 +69,8 @@ func (c *conn) certificate() string {
 	return chains[0][0].Subject.CommonName
 }
 
-// handshake handles the methods of a connection.
+// handshake executes a method of the connection class, such as connection.open
+// or connection.close.
 func (c *conn) handshake(m amqp.Method, d *amqp.Decoder) *exception {
 	switch {
 	case m == amqp.ConnectionClose:
@@ -88,7 +91,7 @@ func (c *conn) handshake(m amqp.Method, d *amqp.Decoder) *exception {
 	return nil
 }
 
-// String returns the state's name as RabbitMQ has it in its errors.
+// String returns the name that RabbitMQ's errors use for the state.
 func (s connState) String() string {
 	return [...]string{"handshake", "starting", "tuning", "opening", "running", "closing", "closed"}[s]
 }

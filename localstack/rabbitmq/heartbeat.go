@@ -18,7 +18,7 @@ type heartbeater struct {
 	stopped bool
 	sent    uint32
 	read    uint32
-	silent  int // half intervals without anything read
+	silent  int // the number of consecutive half intervals in which nothing was read
 }
 
 func (c *conn) startHeartbeats(interval time.Duration) {

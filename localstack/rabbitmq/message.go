@@ -19,18 +19,18 @@ type message struct {
 	persistent  bool
 	priority    uint8
 	hasPriority bool
-	ttl         int64    // per-message TTL in ms; -1 is none
+	ttl         int64    // per-message TTL in milliseconds; -1 means none
 	cc          []string // additional routing keys from the CC header
-	bcc         []string // the same from the BCC header, which consumers don't see
-	deaths      []death  // the newest first
-	first       *death   // the first death
+	bcc         []string // additional routing keys from the BCC header, which consumers don't see
+	deaths      []death  // the x-death entries, newest first
+	first       *death   // the first dead-lettering, for the x-first-death headers
 }
 
 // item is a message in one queue.
 type item struct {
 	*message
-	seq         uint64 // its place in the queue
-	expires     int64  // ns since 1970 by the server's clock; 0 is never
+	seq         uint64 // position in the queue, in order of arrival
+	expires     int64  // expiry in Unix nanoseconds on the server's clock; 0 means never
 	deliveries  uint32 // failed deliveries, which count against the delivery limit
 	acquired    uint32 // requeued deliveries, failed or not
 	redelivered bool
@@ -57,7 +57,7 @@ func (m *message) readProperties() (amqp.Properties, *exception) {
 	return p, nil
 }
 
-// maxExpiry is the longest time in milliseconds that RabbitMQ accepts.
+// maxExpiry is the longest TTL that RabbitMQ accepts, in milliseconds.
 const maxExpiry = 315_360_000_000 // ten years
 
 // parseExpiration parses a TTL in milliseconds. If it is invalid, reason is
@@ -160,9 +160,9 @@ func (m *message) queues(x *exchange, key []byte) []*queue {
 // size returns the body size, which counts towards a queue's byte limit.
 func (m *message) size() int64 { return int64(len(m.body)) }
 
-// outgoing returns the properties for a delivery. It adds a quorum queue's
-// delivery counts and the x-death history, if any. V3 also sets a count of 0
-// for basic.get (RMQ-F-16).
+// outgoing returns the encoded properties for a delivery, with a quorum queue's
+// delivery counts and the x-death history added. fetched is true for basic.get,
+// for which V3 adds the count even if it is 0 (RMQ-F-16).
 func (it *item) outgoing(q *queue, fetched bool) []byte {
 	old := q.v.s.release == V3
 	counts := q.quorum && (it.acquired > 0 || old && fetched)

@@ -54,12 +54,12 @@ type User struct {
 	Name     string
 	Password string
 	Verify   func(password string) bool // if set, replaces Password, e.g. to check a hash
-	VHosts   []string                   // the virtual hosts that the user may open; none means all
+	VHosts   []string                   // the virtual hosts that the user may open; empty allows all
 }
 
-// StreamHandler serves connections that don't open with AMQP's header: those of
-// the stream protocol. ServeConn returns when the connection has ended, and
-// closes it.
+// StreamHandler serves the connections that don't begin with the AMQP header,
+// which are assumed to use the stream protocol. ServeConn returns when the
+// connection has ended, and closes it.
 type StreamHandler interface {
 	ServeConn(net.Conn)
 }

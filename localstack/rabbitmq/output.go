@@ -27,7 +27,7 @@ type output struct {
 	buf    []byte
 	spare  []byte
 	full   bool // buf has exceeded highWater since the last write
-	ended  bool // nothing is added any more
+	ended  bool // the output accepts no more data
 	shut   bool // the writer closes the connection after the last write
 	wakeup chan struct{}
 	done   chan struct{} // closed when the writer has ended
@@ -71,7 +71,7 @@ func (o *output) waitForRoom() {
 	}
 }
 
-// wake makes the writer look for output.
+// wake wakes the writer goroutine.
 func (o *output) wake() {
 	select {
 	case o.wakeup <- struct{}{}:
@@ -108,7 +108,8 @@ func (o *output) closeIfShut() {
 	}
 }
 
-// write is the writer's goroutine.
+// write is the writer goroutine. Each time it is woken, it writes the buffer to
+// the connection.
 func (o *output) write() {
 	defer close(o.done)
 	for range o.wakeup {

@@ -7,9 +7,9 @@ func (q *queue) exceedsLimits(n int, b int64) bool {
 }
 
 // refuses reports whether the queue rejects m. A classic queue rejects a
-// message that would exceed its limit. A quorum queue rejects from the time
-// that it has exceeded the limit until it is well below, so it can briefly hold
-// more than the limit (RMQ-F-27).
+// message that would exceed its limit. A quorum queue starts rejecting only
+// after it has exceeded the limit, and continues until it is down to 80% of the
+// limit. It can therefore briefly hold more than the limit (RMQ-F-27).
 func (q *queue) refuses(m *message) bool {
 	if q.overflow == dropHead {
 		return false

@@ -17,7 +17,7 @@ type Permissions struct {
 	Read      string // consume and purge; bind to an exchange
 }
 
-// The permissions by name.
+// The names of the three permissions.
 const (
 	configure = "configure"
 	write     = "write"
@@ -55,7 +55,7 @@ func (s *Server) changeUser(name string, change func(*User)) error {
 	return fmt.Errorf("rabbitmq: no user %q", name)
 }
 
-// user returns a copy of a user, or nil.
+// user returns a copy of the named user, or nil if there is no such user.
 func (s *Server) user(name string) *User {
 	s.accounts.RLock()
 	defer s.accounts.RUnlock()
@@ -76,7 +76,8 @@ func (s *Server) Authorize(user, permission, name string) bool {
 	return re == nil || re.MatchString(name)
 }
 
-// require refuses a request unless the channel's user has the permission (RMQ-F-36).
+// require returns an exception unless the channel's user has the permission on
+// the named queue or exchange (RMQ-F-36).
 func (ch *channel) require(permission, kind, name string) *exception {
 	c := ch.c
 	if kind == "exchange" && name == "" {
@@ -92,7 +93,9 @@ func (ch *channel) require(permission, kind, name string) *exception {
 	return refuse(amqp.AccessRefused, "%s to %s '%s' in vhost '%s' refused for user '%s'", access, kind, name, c.vhost.name, c.user)
 }
 
-// requireForPassive refuses a passive declaration, for which V4 needs any one permission (RMQ-F-37).
+// requireForPassive checks the permissions for a passive declaration. V4
+// requires at least one of the three permissions, and V3 requires none
+// (RMQ-F-37).
 func (ch *channel) requireForPassive(kind, name string) *exception {
 	if ch.c.s.release == V3 || ch.require(read, kind, name) == nil || ch.require(write, kind, name) == nil {
 		return nil
@@ -100,8 +103,10 @@ func (ch *channel) requireForPassive(kind, name string) *exception {
 	return ch.require(configure, kind, name)
 }
 
-// requireForTarget refuses a new queue or exchange that would forward messages, by the
-// argument of that name, to an exchange that the user may not write to.
+// requireForTarget checks the permissions for a new queue or exchange that
+// forwards messages, such as to a dead-letter exchange. If args has the named
+// argument, the user needs read permission on the new entity and write
+// permission on the target exchange.
 func (ch *channel) requireForTarget(kind, name string, args amqp.Table, argument string) *exception {
 	value, _ := args.Get(argument)
 	target, set := value.(string)

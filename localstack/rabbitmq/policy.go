@@ -7,17 +7,20 @@ import (
 	"github.com/onceline/onceline/localstack/rabbitmq/amqp"
 )
 
-// Policy gives settings to the queues and exchanges whose names match, when they are
-// declared. Only the matching policy with the highest priority applies. Streams ignore policies.
+// Policy is a RabbitMQ policy. Its Definition is applied to a queue or exchange
+// whose name matches Pattern, at the time of the declaration. Only the matching
+// policy with the highest priority applies. Streams ignore policies.
 type Policy struct {
 	VHost    string
 	Pattern  *regexp.Regexp
 	ApplyTo  string // all, queues, classic_queues, quorum_queues or exchanges
 	Priority int
 
-	// Definition has RabbitMQ's policy keys: alternate-exchange, and the names of queue
-	// arguments without "x-". An argument overrides the policy, except that the lower of
-	// two numbers applies. A negative delivery limit counts as the highest number.
+	// Definition has RabbitMQ's policy keys: alternate-exchange, and the names
+	// of queue arguments without "x-". If the declaration has the same
+	// argument, the argument overrides the policy. The exception is a numeric
+	// setting, for which the lower value applies. A negative delivery limit
+	// means no limit, so the other value applies.
 	Definition amqp.Table
 }
 
@@ -26,7 +29,9 @@ func WithPolicies(policies ...Policy) Option {
 	return func(s *settings) { s.policies = append(s.policies, policies...) }
 }
 
-// policy returns the definition that applies to a name of one of these kinds.
+// policy returns the definition of the highest-priority policy that matches the
+// named queue or exchange, or nil. kinds lists the ApplyTo values that cover
+// the entity, in addition to "all".
 func (v *vhost) policy(name string, kinds ...string) amqp.Table {
 	var best *Policy
 	for i, p := range v.s.policies {
@@ -41,8 +46,9 @@ func (v *vhost) policy(name string, kinds ...string) amqp.Table {
 	return best.Definition
 }
 
-// readArgsAndPolicy is readArgs with the queue's policy. q.args stays as declared, because
-// later declarations are compared with it.
+// readArgsAndPolicy merges the queue's policy into its arguments, and applies
+// the result with readArgs. It then restores q.args, because later declarations
+// are compared with the declared arguments.
 func (q *queue) readArgsAndPolicy(s *Server) *exception {
 	if q.stream {
 		return q.readArgs(s)

@@ -26,12 +26,13 @@ type publish struct {
 	immediate bool
 	size      uint64 // announced body size
 	got       uint64 // body bytes received
-	props     int    // bytes of data that are properties
+	props     int    // the length of the properties at the start of data
 	data      []byte // properties, then the body
 	head      []byte // properties, until the first body frame arrives
 }
 
-// maxAnnounced is the body size above which RabbitMQ doesn't read the body.
+// maxAnnounced is the largest body size that a content header may announce.
+// RabbitMQ refuses a larger one without reading the body.
 const maxAnnounced = 512 * mib
 
 func (ch *channel) beginPublish(d *amqp.Decoder) *exception {
@@ -137,8 +138,8 @@ func (ch *channel) finishPublish() *exception {
 	return e
 }
 
-// accept validates, routes and confirms a message. If lost is not nil, the
-// response is dropped.
+// accept validates, routes and confirms a published message. lost is the
+// LoseResponse fault that drops the confirm and any return, or nil.
 func (ch *channel) accept(m *message, mandatory, immediate bool, size uint64, lost *fault.Injection) *exception {
 	if limit := uint64(ch.c.s.maxMessage); size > limit {
 		return refuse(amqp.PreconditionFailed, "message size %d is larger than configured max size %d", size, limit)

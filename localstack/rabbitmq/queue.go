@@ -11,7 +11,9 @@ import (
 	"github.com/onceline/onceline/localstack/rabbitmq/stream"
 )
 
-// queue holds messages until they are settled. The server's lock guards it.
+// queue holds messages until they are settled. The server's lock guards it, and
+// must be held to call its methods. The timer callbacks take the lock
+// themselves, through runTurn.
 type queue struct {
 	v          *vhost
 	name       string
@@ -20,13 +22,13 @@ type queue struct {
 	log        stream.Log // holds a stream's messages
 	durable    bool
 	autoDelete bool
-	owner      *conn // of an exclusive queue
+	owner      *conn // the connection that owns an exclusive queue; otherwise nil
 	args       amqp.Table
 	limits
 	reply   bool // a direct reply-to queue
 	deleted bool
 
-	levels  []deque[item] // by priority, the lowest first
+	levels  []deque[item] // the ready messages of each priority, lowest first
 	filled  uint64        // a bit for each level that isn't empty
 	returns deque[item]   // a quorum queue's requeued messages, delivered first (RMQ-F-19)
 	count   int           // number of ready messages
@@ -45,9 +47,9 @@ type queue struct {
 	lease    *clock.Timer // enforces a quorum queue's consumer timeout
 	leaseAt  int64
 
-	stranded []item // deliveries that wait for the next election (RMQ-F-45)
+	stranded []item // deliveries that CrashFollower has made unavailable until the next leader election (RMQ-F-45)
 
-	unforwarded []forwarding // dead letters that a target has yet to accept
+	unforwarded []forwarding // dead-lettered messages that a target queue has not accepted yet
 	reforward   *clock.Timer
 }
 
@@ -84,7 +86,7 @@ func (q *queue) head() *item {
 	return q.levels[bits.Len64(q.filled)-1].at(0)
 }
 
-// take removes the next message; there must be one.
+// take removes and returns the next message. The queue must not be empty.
 func (q *queue) take() item {
 	q.count--
 	if q.returns.n > 0 {
@@ -112,7 +114,7 @@ func (q *queue) putBack(it item) {
 		return
 	}
 	l := q.level(it.message)
-	if l.n == 0 || l.at(0).seq > it.seq { // nearly always
+	if l.n == 0 || l.at(0).seq > it.seq { // the usual case: the message is the oldest
 		l.pushFront(it)
 		return
 	}
@@ -215,7 +217,8 @@ func (q *queue) activate() {
 	}
 }
 
-// removeConsumer takes c from the queue.
+// removeConsumer removes c from the queue. If c was the single active consumer,
+// another consumer becomes active.
 func (q *queue) removeConsumer(c *consumer) {
 	q.consumers = slices.DeleteFunc(q.consumers, func(o *consumer) bool { return o == c })
 	c.removed = true
@@ -249,8 +252,9 @@ func (q *queue) countConsumers() int {
 	return n + len(cancelled)
 }
 
-// consumerGone applies auto-delete or resumes delivery, after a consumer was
-// removed and its deliveries were requeued.
+// consumerGone is called after a consumer was removed and its deliveries were
+// requeued. It deletes an auto-delete queue that has no consumers left, and
+// otherwise resumes delivery.
 func (q *queue) consumerGone() {
 	if q.deleted {
 		return
@@ -303,11 +307,12 @@ func (q *queue) stopTimers() {
 	q.expiry, q.idle, q.lease, q.reforward = nil, nil, nil, nil
 }
 
-// now is the time of this turn in ns since 1970.
+// now returns the time of the current turn, in Unix nanoseconds.
 func (q *queue) now() int64 { return q.v.s.now() }
 
-// after returns the time ms milliseconds from now, in the unit of now.
+// after returns the time ms milliseconds from now, in Unix nanoseconds.
 func (q *queue) after(ms int64) int64 { return q.now() + min(ms, maxExpiry)*int64(time.Millisecond) }
 
-// text names the queue as RabbitMQ does.
+// text returns the queue's name and virtual host as RabbitMQ's errors print
+// them.
 func (q *queue) text() string { return "queue '" + q.name + "' in vhost '" + q.v.name + "'" }

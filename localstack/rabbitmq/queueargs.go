@@ -10,7 +10,8 @@ import (
 	"github.com/onceline/onceline/localstack/rabbitmq/amqp"
 )
 
-// overflow is what a queue at its limit does with one more message.
+// overflow is the x-overflow setting: how a queue at its length limit handles
+// another message.
 type overflow uint8
 
 const (
@@ -24,7 +25,7 @@ type limits struct {
 	maxLength       int64
 	maxBytes        int64
 	overflow        overflow
-	messageTTL      int64 // ms
+	messageTTL      int64 // in milliseconds
 	expires         time.Duration
 	deadLetters     bool // the queue has a dead-letter exchange, dlx
 	dlx             string
@@ -34,7 +35,7 @@ type limits struct {
 	priorities      int // number of priority levels
 	singleActive    bool
 	deliveryLimit   int64
-	consumerTimeout int64 // ms; 0 is never
+	consumerTimeout int64 // in milliseconds; 0 means no timeout
 }
 
 // The arguments that each queue type supports. Only these are compared when a
@@ -62,7 +63,7 @@ func (q *queue) knownArgs() []string {
 	return classicArgs
 }
 
-// kind is the queue's type in RabbitMQ's errors.
+// kind returns the name that RabbitMQ's errors use for the queue's type.
 func (q *queue) kind() string {
 	switch {
 	case q.stream:

@@ -8,8 +8,9 @@ import (
 	"github.com/onceline/onceline/localstack/rabbitmq/amqp"
 )
 
-// lookup finds the queue that a request names, on which it needs the permission. The name
-// "" is the queue that the channel declared last.
+// lookup returns the named queue, after checking that the user has the given
+// permission and that no other connection owns the queue. The name "" means the
+// queue that the channel declared last.
 func (ch *channel) lookup(name, permission string) (*queue, *exception) {
 	if name == "" {
 		if name = ch.lastQueue; name == "" {
@@ -26,7 +27,8 @@ func (ch *channel) lookup(name, permission string) (*queue, *exception) {
 	return q, q.exclusiveAccess(ch.c)
 }
 
-// exclusiveAccess refuses a connection that isn't the owner of an exclusive queue.
+// exclusiveAccess returns an exception if the queue is exclusive to a
+// connection other than c.
 func (q *queue) exclusiveAccess(c *conn) *exception {
 	if q.owner == nil || q.owner == c {
 		return nil
@@ -250,7 +252,7 @@ func (ch *channel) queueDelete(d *amqp.Decoder) *exception {
 			return e
 		}
 		switch {
-		case q.stream: // ignores both flags
+		case q.stream: // a stream ignores if-unused and if-empty
 		case q.quorum && ifUnused:
 			return refuseDeleteIf(q, "unused")
 		case q.quorum && ifEmpty:

@@ -33,13 +33,15 @@ func (s *Server) Restart(kill bool) {
 	}
 }
 
-// CrashFollower ends all connections as if they were on a node that crashes and leads no
-// queue. Their unsettled deliveries are requeued, except those that a quorum queue gave to a
-// consumer that has since been cancelled. Those stay unavailable until the queue's next
-// election, which [Server.Restart] causes (RMQ-F-45).
+// CrashFollower simulates the crash of the cluster node that all clients are
+// connected to, while the queues' leaders are on other nodes. All connections
+// end, and their unsettled deliveries are requeued. The exception is a quorum
+// queue's deliveries to a consumer that has since been cancelled. Those stay
+// unavailable until the queue's next leader election, which [Server.Restart]
+// causes (RMQ-F-45).
 //
-// New connections are accepted, as if by another node. CrashFollower returns when all
-// earlier connections have ended.
+// New connections are accepted, as if by another node. CrashFollower returns
+// when all earlier connections have ended.
 func (s *Server) CrashFollower() {
 	var ending []*conn
 	s.runTurn(func() {
@@ -59,7 +61,9 @@ func (s *Server) CrashFollower() {
 	}
 }
 
-// strandCancelled moves the deliveries of cancelled quorum consumers out of the channel.
+// strandCancelled moves the unsettled deliveries of cancelled consumers on
+// quorum queues to queue.stranded, so that they are not requeued when the
+// channel closes.
 func (ch *channel) strandCancelled() {
 	all, _ := ch.unacked.take(0, true, nil)
 	for _, p := range all {

@@ -56,7 +56,7 @@ func (w *walk) visit(x *exchange) {
 // bindings follows the exchange's matching bindings and reports whether there
 // were any. If not, the message goes to the alternate exchange.
 func (w *walk) bindings(x *exchange) bool {
-	if x.name == "" { // bound to every queue by its name
+	if x.name == "" { // the default exchange is bound to every queue by the queue's name
 		if q := x.v.queues[w.key]; q != nil {
 			w.add(q)
 			return true
@@ -107,7 +107,8 @@ func topicMatches(pattern, key string) bool {
 	return wordsMatch(words(pattern), words(key))
 }
 
-// words splits at dots; an empty key has no word.
+// words splits a routing key or pattern at its dots. An empty string has no
+// words.
 func words(s string) []string {
 	if s == "" {
 		return nil
@@ -115,7 +116,8 @@ func words(s string) []string {
 	return strings.Split(s, ".")
 }
 
-// wordsMatch backtracks only to the last #, so it takes O(len(pattern) *
+// wordsMatch reports whether the words of a routing key match those of a
+// pattern. It backtracks only to the last #, so it takes O(len(pattern) *
 // len(words)) time.
 func wordsMatch(pattern, words []string) bool {
 	p, w, hash, mark := 0, 0, -1, 0
@@ -144,7 +146,7 @@ func wordsMatch(pattern, words []string) bool {
 type headerMatch struct {
 	any    bool
 	fields amqp.Table
-	bad    string // why the arguments are refused
+	bad    string // the error text if the binding's arguments are invalid
 }
 
 func parseMatch(args amqp.Table) headerMatch {
@@ -186,7 +188,8 @@ func (m *headerMatch) matches(headers amqp.Table) bool {
 	return !m.any
 }
 
-// sameValue compares field values; integers of different widths are the same.
+// sameValue reports whether two field values are equal. It ignores the width of
+// integers.
 func sameValue(a, b any) bool {
 	if i, ok := amqp.Int(a); ok {
 		j, ok := amqp.Int(b)

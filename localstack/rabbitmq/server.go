@@ -30,15 +30,15 @@ type Server struct {
 	dirty   []*conn   // connections whose writers must be woken
 	names   uint64    // counts generated names
 	scratch []pending // reusable buffer for settle
-	turn    int64     // cached time of this turn; 0 until now is called
+	turn    int64     // cached time of the current turn; 0 until nowLocked is called
 	closed  bool
 
-	generation uint64 // the stream server's Generation at the last syncStreams
+	generation uint64 // the stream server's Generation at the last syncStreamsLocked
 
 	accounts sync.RWMutex                         // guards users and granted
 	granted  map[string]map[string]*regexp.Regexp // by user and permission
 
-	serving sync.Mutex // guards what follows
+	serving sync.Mutex // guards the fields below
 	lns     map[net.Listener]struct{}
 	held    map[net.Conn]struct{} // all open connections, of either protocol
 	stopped bool
@@ -222,7 +222,8 @@ func (s *Server) runTurn(f func()) {
 	s.wakeWriters()
 }
 
-// beginTurn follows each acquisition of the lock for requests or timers.
+// beginTurn starts a turn: it clears the cached time and picks up changes to
+// streams. Call it after taking the lock to handle requests or timers.
 func (s *Server) beginTurn() {
 	s.turn = 0
 	s.syncStreams()

@@ -52,7 +52,7 @@ func (ch *channel) settle(d *amqp.Decoder, tag uint64, multiple bool, how settle
 	if ch.tx != nil {
 		ch.tx.settled = append(ch.tx.settled, settlements{how, append([]pending(nil), taken...)})
 	} else {
-		s.scratch = nil // dead-lettering in apply must not reuse the buffer
+		s.scratch = nil // dead-lettering in applySettlements must not reuse the buffer
 		ch.apply(taken, how)
 		s.scratch = taken[:0]
 	}

@@ -14,7 +14,7 @@ func sniff(nc net.Conn) ([]byte, error) {
 	return first, nil
 }
 
-// prefixed is a connection of which some bytes have been read already.
+// prefixed is a connection whose first bytes have already been read into head.
 type prefixed struct {
 	net.Conn
 	head []byte

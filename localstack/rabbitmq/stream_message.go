@@ -25,13 +25,14 @@ const (
 
 const (
 	dataSection = "\x00\x53\x75" // the descriptor of an AMQP 1.0 data section
-	maxShort    = 255            // bytes of a 0-9-1 short string
+	maxShort    = 255            // the longest 0-9-1 short string, in bytes
 )
 
-// encodeRecord converts a message for a stream. Headers named x-* become annotations. The
-// others become application properties, which can't be tables or arrays.
+// encodeRecord converts a 0-9-1 message to the AMQP 1.0 encoding that a stream
+// stores. Headers named x-* become annotations. Other headers become
+// application properties, except for tables and arrays, which are dropped.
 func encodeRecord(q *queue, m *message) []byte {
-	p, _ := amqp.ParseProperties((&item{message: m}).outgoing(q, false)) // checked at the publish
+	p, _ := amqp.ParseProperties((&item{message: m}).outgoing(q, false)) // validated when the message was published
 	annotations, application := amqp10.BeginAnnotations(nil), amqp10.BeginApplication(nil)
 	annotate := func(name string, v any) {
 		annotations.Symbol(amqp10.Symbol(name))
@@ -90,8 +91,8 @@ func isOwnAnnotation(name string) bool {
 	return name == annExchange || name == annRoutingKey || strings.HasPrefix(name, annBasic)
 }
 
-// decodeRecord converts a stream's record for a consumer. A record that isn't AMQP 1.0
-// becomes the body as it is.
+// decodeRecord converts a stream's record to a 0-9-1 message. If the record
+// isn't valid AMQP 1.0, its bytes become the body.
 func decodeRecord(name string, r stream.Record) *message {
 	m := &message{key: name, body: r.Data, ttl: -1}
 	var p amqp.Properties

@@ -15,13 +15,14 @@ import (
 // A stream is a queue whose messages are in the stream server's log, so that both
 // protocols see the same data. This server's lock is taken before the stream server's.
 
-// retentionArgs are the arguments that the stream protocol has too, without "x-".
+// retentionArgs are the queue arguments that set a stream's retention. The
+// stream protocol has the same arguments, without the prefix "x-".
 var retentionArgs = []string{"x-max-age", "x-max-length-bytes", "x-stream-max-segment-size-bytes"}
 
 // streamReader is a consumer's position in a stream.
 type streamReader struct {
-	next  uint64          // the offset after ahead
-	ahead []stream.Record // read and not delivered yet
+	next  uint64          // the offset that follows the last record in ahead
+	ahead []stream.Record // records that have been read but not delivered yet
 }
 
 func (s *Server) streams() *stream.Server {
@@ -87,7 +88,7 @@ func (q *queue) createLog() *exception {
 		return refuse(amqp.PreconditionFailed, "%v", err)
 	}
 	var ok bool
-	if q.log, ok = streams.Logs(q.v.name)[q.name]; !ok { // deleted at once by a stream client
+	if q.log, ok = streams.Logs(q.v.name)[q.name]; !ok { // a stream client has already deleted the stream again
 		return refuseNotFound("queue", q.name, q.v.name)
 	}
 	return nil
@@ -121,12 +122,13 @@ func (c *consumer) openStream(args amqp.Table) *exception {
 	if c.reader.next, ok = startOffset(q.log, from); !ok {
 		return refuse(amqp.PreconditionFailed, "invalid arg 'x-stream-offset' for %s: {invalid_stream_offset_arg,%v}", q.text(), from)
 	}
-	// The stream server calls this with its lock held, so the work needs a goroutine.
+	// The stream server calls this function with its own lock held, so deliver
+	// in a new goroutine.
 	var due atomic.Bool
 	q.log.Watch(func() {
 		if !due.Swap(true) {
 			go func() {
-				due.Store(false) // before the turn, which also notices a deletion
+				due.Store(false) // clear the flag first, so that no later change is missed; runTurn also notices a deletion
 				q.v.s.runTurn(q.pump)
 			}()
 		}
@@ -162,7 +164,7 @@ func (q *queue) pumpStream() {
 			if len(r.ahead) == 0 {
 				var err error
 				if r.ahead, err = q.log.Read(r.next); err != nil {
-					c.suspended = true // the caller may be in the middle of a request of this channel
+					c.suspended = true // close the channel in a later turn, because the caller may be handling one of its requests
 					go q.v.s.runTurn(func() { c.ch.fail(refuse(amqp.PreconditionFailed, "cannot read %s: %v", q.text(), err)) })
 				}
 				if len(r.ahead) == 0 {

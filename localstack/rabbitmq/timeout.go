@@ -6,8 +6,9 @@ import (
 	"github.com/onceline/onceline/localstack/rabbitmq/amqp"
 )
 
-// due returns when a delivery made now times out, or 0 for never. In V4 only
-// quorum queues have a consumer timeout (RMQ-F-13).
+// due returns the time at which a delivery made now times out, or 0 for never,
+// and schedules the check for it. In V4 only quorum queues have a consumer
+// timeout (RMQ-F-13).
 func (c *consumer) due() int64 {
 	if c.timeout <= 0 || !c.q.leases() {
 		return 0
@@ -17,7 +18,8 @@ func (c *consumer) due() int64 {
 	return at
 }
 
-// getDue is like due, for a message fetched by basic.get.
+// getDue returns the time at which a basic.get made now times out, or 0 for
+// never.
 func (ch *channel) getDue(q *queue) int64 {
 	if q.consumerTimeout <= 0 || !q.leases() {
 		return 0

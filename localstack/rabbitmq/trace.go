@@ -16,7 +16,7 @@ func (c *conn) tracef(format string, args ...any) {
 	c.s.trace(fmt.Sprintf("%s ", c.nc.RemoteAddr()) + fmt.Sprintf(format, args...))
 }
 
-// traceMethod writes the line of a request that carries no message.
+// traceMethod writes the trace line for a method other than basic.publish.
 func (ch *channel) traceMethod(m amqp.Method, d amqp.Decoder) {
 	name := m.String()
 	if name == "" {
@@ -34,7 +34,8 @@ func (ch *channel) traceMethod(m amqp.Method, d amqp.Decoder) {
 	}
 }
 
-// entities are the names of queues and exchanges in a request.
+// entities returns the queues, exchanges and routing keys that a request refers
+// to.
 func (ch *channel) entities(m amqp.Method, d amqp.Decoder) []string {
 	switch m {
 	case amqp.ExchangeDeclare, amqp.ExchangeDelete, amqp.QueueDeclare, amqp.QueuePurge, amqp.QueueDelete, amqp.BasicConsume, amqp.BasicGet:
@@ -51,10 +52,10 @@ func (ch *channel) entities(m amqp.Method, d amqp.Decoder) []string {
 		tag := d.Uint64()
 		if i := ch.unacked.find(tag); i >= 0 {
 			p := &ch.unacked.list[i]
-			if p.timedOut { // the queue has the message again
+			if p.timedOut { // the message has been requeued, so its exchange is no longer known
 				return []string{p.q.name}
 			}
-			return []string{p.q.name, p.item.message.exchange} // as of the delivery
+			return []string{p.q.name, p.item.message.exchange} // the exchange that the delivery reported
 		}
 	}
 	return nil

@@ -7,8 +7,8 @@ type pending struct {
 	tag      uint64
 	item     item
 	q        *queue    // nil in an empty slot
-	c        *consumer // nil where the message was fetched by basic.get
-	due      int64     // consumer timeout deadline in Unix ns; 0 is never
+	c        *consumer // nil if the message was fetched by basic.get
+	due      int64     // deadline of the consumer timeout in Unix nanoseconds; 0 means never
 	timedOut bool      // requeued after a timeout; only the tag remains
 }
 

@@ -16,7 +16,7 @@ type vhost struct {
 	topology  uint64 // version number; a change invalidates cached routes
 }
 
-// builtin are the exchanges that every virtual host has from its start.
+// builtin lists the exchanges that every virtual host is created with.
 var builtin = []struct{ name, kind string }{
 	{"", "direct"}, {"amq.direct", "direct"}, {"amq.fanout", "fanout"}, {"amq.topic", "topic"},
 	{"amq.headers", "headers"}, {"amq.match", "headers"},

@@ -42,7 +42,7 @@ func (d *Database) SocketDir() string { return d.socket }
 // Versions returns the version of the server.
 func (d *Database) Versions() map[string]string { return d.server.Versions() }
 
-// Pid returns the process ID of the server, 0 when it does not run.
+// Pid returns the process ID of the server, or 0 if it isn't running.
 func (d *Database) Pid() int { return d.server.Pid() }
 
 // Restart stops the server cleanly and starts it again on its data. Clients lose
@@ -59,7 +59,8 @@ func (d *Database) Freeze() { d.server.Freeze() }
 // Thaw ends Freeze.
 func (d *Database) Thaw() { d.server.Thaw() }
 
-// Slow slows down all connections, until it is called again.
+// Slow adds latency or a bandwidth limit to all connections. The zero Slowness
+// restores full speed.
 func (d *Database) Slow(s fault.Slowness) { d.server.Slow(s) }
 
 // Disconnect closes all client connections and returns how many there were.
@@ -79,8 +80,10 @@ func openDatabase(ctx context.Context, name, version string, b *singleServer, ur
 
 var versionNumber = regexp.MustCompile(`\d+(\.\d+)+`)
 
-// findServer returns the path and version of the first of programs that exists. Each is a
-// name on PATH, a path, or a glob pattern of which the newest match is used.
+// findServer returns the path and version of the first of programs that exists.
+// Each program is a name on PATH, a path, or a glob pattern, whose match with
+// the highest version is used. who and install are the product and the Debian
+// package to name in the error.
 func findServer(ctx context.Context, who, install string, programs ...string) (path, version string, err error) {
 	for _, program := range programs {
 		path, err = exec.LookPath(program)
@@ -187,7 +190,7 @@ func StartPostgres(ctx context.Context, options ...ServerOption) (*Database, err
 	fresh := c.template(initdb, settings)
 	var socket string
 	b := &singleServer{
-		name: "PostgreSQL " + version, config: c, halt: (*serverProcess).interrupt, // does not wait for clients
+		name: "PostgreSQL " + version, config: c, halt: (*serverProcess).interrupt, // after SIGINT, PostgreSQL doesn't wait for its clients
 		// PostgreSQL's children have their own process groups, so a kill misses them. They
 		// exit when they notice that the postmaster is gone. Until then a new server refuses
 		// to start.
@@ -230,7 +233,7 @@ func StartMariaDB(ctx context.Context, options ...ServerOption) (*Database, erro
 	if err != nil {
 		return nil, err
 	}
-	const smallLog = "--innodb-log-file-size=4M" // for a small template; the server resizes the log
+	const smallLog = "--innodb-log-file-size=4M" // keeps the cached data directory small; the server resizes the log when it starts
 	empty := c.template(path, []string{smallLog})
 	b := &singleServer{
 		name: "MariaDB " + version, config: c,
@@ -281,8 +284,9 @@ func StartMariaDB(ctx context.Context, options ...ServerOption) (*Database, erro
 	return openDatabase(ctx, "mariadb", version, b, func(addr string) string { return "mysql://root@" + addr + "/onceline" })
 }
 
-// probeServer sends hello to a server, and reports whether the function is accepts the first
-// bytes of the response.
+// probeServer sends hello to the server at port, and passes the first bytes of
+// the response to is. It returns the result of is, or false if the server
+// doesn't respond.
 func probeServer(ctx context.Context, port int, hello []byte, is func([]byte) bool) bool {
 	d := net.Dialer{Timeout: time.Second}
 	c, err := d.DialContext(ctx, "tcp", proxy.Loopback(port))

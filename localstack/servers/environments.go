@@ -62,7 +62,7 @@ func (c *serverConfig) python(ctx context.Context, who string, requirements []by
 	}
 	// The environment's scripts contain its old path, so callers run them with python -m.
 	if err := os.Rename(venv, home); err != nil {
-		if _, there := os.Stat(python); there != nil { // another process may have been first
+		if _, there := os.Stat(python); there != nil { // not an error if another process created the environment first
 			return "", fmt.Errorf("localstack: %s: %w", who, err)
 		}
 	}
@@ -95,7 +95,8 @@ func (c *serverConfig) conda(ctx context.Context, name, release string) (string,
 	if err != nil {
 		return "", fmt.Errorf("%w: %s comes from conda-forge, and there is no micromamba, mamba or conda on PATH", ErrNotInstalled, who)
 	}
-	// A conda environment can't be moved, so a symbolic link to it marks it as complete.
+	// A conda environment can't be moved after it is built. So build it in its
+	// own directory, and publish it with a symbolic link once it is complete.
 	work, err := os.MkdirTemp(cache, "made-")
 	if err != nil {
 		return "", fmt.Errorf("localstack: %s: %w", who, err)
@@ -122,7 +123,7 @@ func (c *serverConfig) conda(ctx context.Context, name, release string) (string,
 		return bin, nil
 	}
 	err = errors.Join(err, os.RemoveAll(work))
-	if _, missing := os.Stat(bin); missing == nil { // another process was first
+	if _, missing := os.Stat(bin); missing == nil { // another process created the environment first
 		return bin, nil
 	}
 	return "", err

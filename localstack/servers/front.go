@@ -32,12 +32,12 @@ var ErrNoFront = errors.New("localstack: no fault proxy")
 // frontDial is the timeout for connecting to the broker.
 const frontDial = 5 * time.Second
 
-// Fronted is an externally managed broker behind this package's fault proxies. It has the
-// methods of localstack.Emulator that don't need control of the broker's process. They
-// are safe for concurrent use.
+// Fronted is a set of fault proxies in front of a broker that this package did
+// not start. It has the methods of localstack.Emulator that don't need control
+// of the broker's process. They are safe for concurrent use.
 type Fronted struct {
 	e      *emulator.Core
-	behind serverFront // protocol front for SQS and Pub/Sub; nil for other brokers
+	behind serverFront // the protocol-aware layer for SQS and Pub/Sub; nil for other brokers
 	bytes  bool        // the proxies forward bytes without parsing them
 
 	mu     sync.Mutex // guards e.Proxies, which grows as Kafka nodes are discovered
@@ -225,7 +225,8 @@ func (f *Fronted) Address() string {
 	return strings.Join(addrs, ",")
 }
 
-// Inject activates a fault until it is used up or removed. See localstack.Emulator.
+// Inject activates a fault until it has matched Fault.Times requests or is
+// removed. See localstack.Emulator.
 func (f *Fronted) Inject(what fault.Fault) *fault.Injection {
 	if f.bytes {
 		return f.e.Faults.Inject(what, fmt.Errorf("%w: it passes bytes", ErrNoFront))
@@ -233,7 +234,8 @@ func (f *Fronted) Inject(what fault.Fault) *fault.Injection {
 	return f.e.Inject(what)
 }
 
-// Trace calls to with a line for each later request. See localstack.Emulator.
+// Trace calls the given function with a line for each later request. See
+// localstack.Emulator.
 func (f *Fronted) Trace(to func(line string)) { f.e.Trace(to) }
 
 // all calls do with each proxy.
@@ -249,7 +251,8 @@ func (f *Fronted) Freeze() { f.all(func(p *proxy.Proxy) { p.Gate.Close() }) }
 // Thaw ends Freeze.
 func (f *Fronted) Thaw() { f.all(func(p *proxy.Proxy) { p.Gate.Open() }) }
 
-// Slow slows down all connections, until it is called again.
+// Slow adds latency or a bandwidth limit to all connections. The zero Slowness
+// restores full speed.
 func (f *Fronted) Slow(s fault.Slowness) { f.all(func(p *proxy.Proxy) { p.Gate.SlowDown(s) }) }
 
 // Disconnect closes all client connections and returns their number. The broker keeps

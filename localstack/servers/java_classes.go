@@ -16,15 +16,16 @@ import (
 	"time"
 )
 
-// classArchive describes an archive of the parsed and verified classes that a Java server
-// loads (application class-data sharing, JEP 350). Later starts map the archive, which
-// saves nearly half of their CPU time. A separate training run creates it on first use.
+// classArchive describes an archive of the parsed and verified classes that a
+// Java server loads (application class-data sharing, JEP 350). A server that
+// starts with the archive needs about half the CPU time. On first use, train
+// runs the server once to create the archive.
 type classArchive struct {
 	name          string // the server and its release, usable in a file name
 	who           string // name for progress messages
 	java, version string
 	classPath     string
-	alsoBy        []string // further inputs to the cache key
+	alsoBy        []string // further inputs to the cache key, such as JVM arguments
 	train         func(ctx context.Context, dir string, jvm []string) error
 }
 
@@ -41,13 +42,13 @@ const (
 // archiving has the state of each archive that this process has requested.
 var archiving = struct {
 	sync.Mutex
-	of map[string]*archiveState // by folder, name and key
+	of map[string]*archiveState // keyed by the archive's path prefix: directory, name and cache key
 }{of: map[string]*archiveState{}}
 
 type archiveState struct {
-	turn chan struct{} // holds one token; its holder may look up or create the archive
+	turn chan struct{} // a lock that a context can interrupt; take its one token to look up or create the archive
 	done bool          // the lookup has finished; the token guards this field and those below
-	file string        // "" for none
+	file string        // the archive's path; "" if there is no archive
 	info os.FileInfo   // the file's state when its checksum was verified
 }
 
@@ -55,8 +56,8 @@ type archiveState struct {
 // necessary. It returns nil if that fails or ctx ends, which only makes the server start
 // more slowly. Several processes may create the same archive concurrently.
 //
-// A JVM ignores an archive from another JVM or class path, but crashes on a damaged one,
-// so sharing verifies the checksum.
+// A JVM ignores an archive from another JVM or class path, but crashes on a
+// damaged one. So the archive's checksum is verified before its first use.
 func (c *serverConfig) classArchiveArgs(ctx context.Context, a *classArchive) []string {
 	if a == nil || javaMajor(a.version) < archivesSince {
 		return nil
@@ -105,8 +106,9 @@ func (c *serverConfig) classArchiveArgs(ctx context.Context, a *classArchive) []
 	return []string{"-XX:SharedArchiveFile=" + state.file, "-Xlog:cds*=off"}
 }
 
-// An archive's name is its prefix, its checksum and archiveEnd. An empty file that ends
-// in noArchive records that the JVM writes no archive.
+// An archive's file name consists of its prefix, its checksum and archiveEnd.
+// If a JVM can't write archives, an empty file that ends in noArchive records
+// that.
 const (
 	archiveEnd = ".jsa"
 	noArchive  = "none"
@@ -166,7 +168,7 @@ func (a *classArchive) make(ctx context.Context, prefix string) (string, error) 
 		return "", err
 	}
 	a.sweep(filepath.Dir(prefix))
-	if file, known := findArchive(prefix); known { // another process was first
+	if file, known := findArchive(prefix); known { // another process created the archive first
 		return file, nil
 	}
 	file := prefix + sum + archiveEnd

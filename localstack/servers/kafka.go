@@ -182,13 +182,15 @@ func StartKafkaServer(ctx context.Context, options ...KafkaServerOption) (*Kafka
 	return &KafkaServer{e, e, b}, nil
 }
 
-// GuardedAddress returns host:port of the first node's SASL/PLAIN listener. The listener
-// exists only if kafka.User was set. Faults don't affect its connections.
+// GuardedAddress returns host:port of the first node's listener that requires a
+// SASL/PLAIN login. The listener exists only if kafka.User was set. Faults
+// don't affect its connections.
 func (k *KafkaServer) GuardedAddress() string {
 	return proxy.Loopback(k.backend.port(0, kafkaGuardedPort))
 }
 
-// Pids returns the process IDs of the nodes, 0 for one that does not run.
+// Pids returns the process IDs of the nodes, with 0 for a node that isn't
+// running.
 func (k *KafkaServer) Pids() []int { return pids(k.backend.running()) }
 
 // KillNode sends SIGKILL to a node, counted from 0, and leaves it down.

@@ -14,7 +14,8 @@ import (
 	"github.com/onceline/onceline/localstack/internal/proxy"
 )
 
-// admin returns a client on the brokers' own listeners. The caller closes it.
+// admin returns a client that connects to the inter-broker listeners, and so
+// bypasses the fault proxies. The caller must close it.
 func (b *kafkaServer) admin() (*kgo.Client, error) {
 	seeds := make([]string, len(b.nodes))
 	for n := range seeds {

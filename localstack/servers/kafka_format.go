@@ -80,8 +80,9 @@ func (b *kafkaServer) bootstrapCachePath() string {
 	return filepath.Join(dir, hex.EncodeToString(h.Sum(nil)[:8]))
 }
 
-// prepare caches the storage tool's bootstrap file, provided that writeFormat can
-// reproduce the rest of the tool's output.
+// prepare copies the storage tool's bootstrap file from data to the cache path
+// prepared. It does so only if writeFormat can reproduce the rest of the tool's
+// output.
 func (b *kafkaServer) prepare(data, prepared string) {
 	files, err := os.ReadDir(data)
 	if err != nil || prepared == "" {

@@ -17,15 +17,16 @@ import (
 	kafkaproxy "github.com/onceline/onceline/localstack/internal/proxy/kafka"
 )
 
-// kafkaServer is the backend: the nodes of a real Kafka cluster.
+// kafkaServer runs the nodes of a real Kafka cluster. It implements
+// [emulator.Backend].
 type kafkaServer struct {
 	config          kafkaServerConfig
 	java, classPath string
-	classes         *classArchive           // nil for none
+	classes         *classArchive           // nil to start without a class archive
 	groups          kafkaproxy.GroupConfigs // group configs for the proxies; Kafka persists its own copy
 	settled         bool                    // the initial topics and group configs have been created
 
-	mesh *proxy.Mesh // between the nodes; nil without Partitionable
+	mesh *proxy.Mesh // the proxies between the nodes; nil without Partitionable
 
 	mu    sync.Mutex
 	nodes []*serverProcess
@@ -78,8 +79,8 @@ func (b *kafkaServer) createMesh() (err error) {
 	return err
 }
 
-// kafkaMeshed is how many of a node's ports are for the other nodes: those from
-// kafkaInnerPort on.
+// kafkaMeshed is the number of ports per node that other nodes connect to: the
+// inter-broker port and the controller port.
 const kafkaMeshed = kafkaPorts - kafkaInnerPort
 
 // peerPort returns the port that other nodes use to connect to a node.
@@ -94,7 +95,8 @@ func (b *kafkaServer) dial(broker int, _ net.Addr) (net.Conn, error) {
 	return net.Dial("tcp", proxy.Loopback(b.port(broker, kafkaClientPort)))
 }
 
-// Direct returns the listeners by which the brokers reach each other.
+// Direct returns the addresses of the inter-broker listeners, which bypass the
+// fault proxies.
 func (b *kafkaServer) Direct() string {
 	addrs := make([]string, len(b.nodes))
 	for n := range addrs {
@@ -149,7 +151,8 @@ func (b *kafkaServer) startNodes(ctx context.Context, dir string, nodes ...int) 
 	exited := func(n int) bool { return !b.node(n).alive() }
 	for _, n := range nodes {
 		if err := b.node(n).await(ctx, func(ctx context.Context) bool {
-			// Without a node that has exited, this one would wait until its timeout.
+			// Stop waiting if any node has exited, because the cluster can then
+			// never become complete.
 			return slices.ContainsFunc(nodes, exited) || accepting(ctx, b.port(n, kafkaClientPort)) && accepting(ctx, b.port(n, kafkaInnerPort)) && kafkaNodes(ctx, admin) >= running
 		}); err != nil {
 			return err
@@ -224,7 +227,8 @@ func (b *kafkaServer) properties(n int, data string) []byte {
 	return []byte(strings.Join(lines, "\n") + "\n")
 }
 
-// stragglers is how long the remaining nodes get to stop once the quorum is lost.
+// stragglers is how long Stop waits for the remaining nodes after the quorum is
+// lost, before it kills them.
 const stragglers = 5 * time.Second
 
 // Stop stops all nodes concurrently. A node notifies the controllers that it is stopping,
@@ -249,10 +253,11 @@ func (b *kafkaServer) Stop(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Discard kills all nodes, because stopping three cleanly takes over 5 s.
+// Discard kills all nodes when their data is no longer needed. Stopping three
+// nodes cleanly takes over 5 s.
 func (b *kafkaServer) Discard(context.Context) error { return b.end() }
 
-// Kill sends SIGKILL to all nodes that run.
+// Kill sends SIGKILL to all running nodes.
 func (b *kafkaServer) Kill(context.Context) error {
 	return killAll("kafka", b.running())
 }

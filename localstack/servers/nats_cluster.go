@@ -88,7 +88,8 @@ func StartNATSCluster(ctx context.Context, nodes int, options ...config.NATSOpti
 	return &NATSCluster{e, e, b}, nil
 }
 
-// Pids returns the process IDs of the nodes, 0 for one that does not run.
+// Pids returns the process IDs of the nodes, with 0 for a node that isn't
+// running.
 func (c *NATSCluster) Pids() []int {
 	ids := make([]int, len(c.backend.nodes))
 	for n, child := range c.backend.nodes {
@@ -107,7 +108,7 @@ func (b *natsCluster) started() []int {
 	return ids
 }
 
-// port returns one of the ports; 0 before the first start.
+// port returns b.ports[n], or 0 before the first start.
 func (b *natsCluster) port(n int) int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -174,11 +175,12 @@ type natsChild struct {
 	node config.NATSNode
 }
 
-// natsCluster is the backend: the nodes, each a child.
+// natsCluster runs each node of a NATS cluster in a child process. It
+// implements [emulator.Backend].
 type natsCluster struct {
 	config config.NATS
 	nodes  []*natsChild
-	mesh   *proxy.Mesh // between the nodes; nil without NATSPartitionable
+	mesh   *proxy.Mesh // the proxies between the nodes; nil without nats.Partitionable
 
 	mu    sync.Mutex
 	ports []int // every node's client port, followed by every node's route port
@@ -267,7 +269,7 @@ func (b *natsCluster) Stop(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Kill sends SIGKILL to all nodes that run.
+// Kill sends SIGKILL to all running nodes.
 func (b *natsCluster) Kill(ctx context.Context) error {
 	if !slices.ContainsFunc(b.nodes, func(c *natsChild) bool { return c.Pid() != 0 }) {
 		return errors.New("localstack: nats is not running")
@@ -285,7 +287,8 @@ func (b *natsCluster) end(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Direct returns the nodes' own ports.
+// Direct returns the nodes' own client addresses, which bypass the fault
+// proxies.
 func (b *natsCluster) Direct() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -312,8 +315,9 @@ func (c *NATSCluster) Replication(ctx context.Context, stream string) (Replicati
 	})
 }
 
-// ConsumerReplication is [NATSCluster.Replication] for the state of a stream's consumer,
-// which has a leader of its own.
+// ConsumerReplication returns the leader and the in-sync replica count of a
+// stream's consumer, which is replicated separately from the stream. See
+// [NATSCluster.Replication].
 func (c *NATSCluster) ConsumerReplication(ctx context.Context, stream, consumer string) (Replication, error) {
 	return c.replication(ctx, "consumer "+consumer, func(ctx context.Context, js jetstream.JetStream) (*jetstream.ClusterInfo, error) {
 		s, err := js.Consumer(ctx, stream, consumer)

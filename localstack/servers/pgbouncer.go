@@ -8,7 +8,8 @@ import (
 	"path/filepath"
 )
 
-// pgBouncerConfig has two server connections, so that clients share them at once.
+// pgBouncerConfig is the template for pgbouncer.ini. The pool has only two
+// server connections, so that even a few clients must share them.
 const pgBouncerConfig = `[databases]
 postgres = host=%s port=%s user=onceline
 [pgbouncer]

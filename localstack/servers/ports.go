@@ -18,26 +18,31 @@ func accepting(ctx context.Context, port int) bool {
 	return err == nil && c.Close() == nil
 }
 
-// Server ports are chosen below the ephemeral range, which starts at 32768 on Linux and
-// 49152 elsewhere. A server binds its port seconds after the port was chosen, and any
-// outgoing connection could take an ephemeral port in the meantime.
+// Server ports are chosen below the ephemeral range, which starts at 32768 on
+// Linux and 49152 elsewhere. A server binds its port several seconds after the
+// port was chosen, and any outgoing connection could take an ephemeral port in
+// the meantime.
 const (
 	lowestPort = 16384
 	manyPorts  = 16384
 )
 
-// portAt is the offset of the last port that was tried. It increases, so that no port is
-// chosen twice in a row. It starts at random, so that other processes choose other ports.
+// portAt is the offset from lowestPort of the last port that was tried. It
+// increases with each try, so that consecutive calls get different ports. It
+// starts at a random value, so that other processes are unlikely to try the
+// same ports.
 var portAt atomic.Uint32
 
 func init() { portAt.Store(rand.Uint32N(manyPorts)) }
 
-// listenLow listens on the next of these ports that is free.
+// listenLow listens on the next free port from lowestPort on. After 1,000
+// failed tries it lets the system choose a port.
 func listenLow() (net.Listener, error) {
 	for range 1000 {
 		port := lowestPort + int(portAt.Add(1)%manyPorts)
-		// The UDP port reserves the number until the server has started. Otherwise another
-		// process of this package could choose it too, and mistake our server for its own.
+		// Bind the UDP port with the same number, to reserve the number until
+		// the server has started. Otherwise another process that uses this
+		// package could choose it too, and mistake our server for its own.
 		reservation, err := net.ListenPacket("udp", proxy.Loopback(port))
 		if err != nil {
 			continue

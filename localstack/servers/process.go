@@ -25,9 +25,10 @@ func (p *serverProcess) wait(ctx context.Context) error {
 	}
 }
 
-// finish sends SIGTERM and waits until ctx ends, which may be longer than stop waits, so
-// that the process can write its files on exit. A non-zero exit status is not an error,
-// because Java exits with 143 after SIGTERM. Being killed by a signal is an error.
+// finish sends SIGTERM and waits for the process to exit. Unlike stop, it has
+// no timeout other than ctx, so that the process has time to write its files. A
+// non-zero exit status is not an error, because Java exits with 143 after
+// SIGTERM. Being killed by a signal is an error.
 func (p *serverProcess) finish(ctx context.Context) error {
 	p.terminate()
 	select {
@@ -45,7 +46,7 @@ func (p *serverProcess) finish(ctx context.Context) error {
 
 // serverCommand describes how to run a server.
 type serverCommand struct {
-	name string // for errors
+	name string // the server's name in error messages
 	path string
 	args []string
 	env  []string   // added to this process's environment
@@ -53,9 +54,10 @@ type serverCommand struct {
 	log  string     // the file to which the server's output is appended
 	as   *user.User // the user to run as; nil for this process's user
 
-	// yields is for a program whose threads yield the CPU whenever they wait for each
-	// other, as Erlang's do. On a busy machine such a program takes five times as long to
-	// start. It therefore gets its own session, which Linux schedules as a group.
+	// yields must be set for a program whose threads yield the CPU whenever
+	// they wait for each other, as Erlang's do. On a busy machine such a
+	// program takes five times as long to start. If yields is true, the program
+	// runs in its own Unix session, whose threads Linux schedules as one group.
 	yields bool
 }
 
@@ -151,7 +153,7 @@ func (p *serverProcess) stopBy(ctx context.Context, ask func(*serverProcess)) er
 	}
 }
 
-// alive reports whether the process runs; false on nil.
+// alive reports whether the process is running. It returns false if p is nil.
 func (p *serverProcess) alive() bool {
 	if p == nil {
 		return false

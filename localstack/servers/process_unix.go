@@ -24,11 +24,11 @@ type serverProcess struct {
 	err       error         // the result of Wait; valid once exited is closed
 }
 
-// watched is a shell script that runs a program together with a watchdog. The watchdog
-// kills the whole process group when the pipe on descriptor 3 closes, which happens
-// however this process exits. Linux's parent-death signal won't do: it doesn't reach the
-// program's children, and it is also sent when only the thread that started the program
-// exits.
+// watched is a shell script that runs a program together with a watchdog. The
+// watchdog kills the whole process group when the pipe on descriptor 3 closes,
+// which happens however this process exits. Linux's parent-death signal is not
+// enough: it doesn't reach the program's children, and it is also sent when
+// only the thread that started the program exits.
 const watched = `(trap '' HUP INT TERM; read _ <&3; kill -9 0) </dev/null >/dev/null 2>&1 & exec "$@" 3<&-`
 
 // run starts the server in a process group of its own. It ends when this process
@@ -48,7 +48,7 @@ func (c serverCommand) run() (*serverProcess, error) {
 	cmd.Dir, cmd.Stdout, cmd.Stderr = c.dir, log, log
 	cmd.Env = append(os.Environ(), c.env...)
 	cmd.ExtraFiles = []*os.File{guard}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: !c.yields, Setsid: c.yields} // a process group either way
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: !c.yields, Setsid: c.yields} // either setting creates a new process group
 	if c.as != nil {
 		uid, _ := strconv.ParseUint(c.as.Uid, 10, 32) // IDs are numeric on Unix
 		gid, _ := strconv.ParseUint(c.as.Gid, 10, 32)

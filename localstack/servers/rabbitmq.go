@@ -164,7 +164,8 @@ func (c *rabbitServerConfig) find(ctx context.Context) (p rabbitPrograms, err er
 	return p, err
 }
 
-// Pids returns the process IDs of the nodes, 0 for one that does not run.
+// Pids returns the process IDs of the nodes, with 0 for a node that isn't
+// running.
 func (r *RabbitMQServer) Pids() []int { return pids(r.backend.running()) }
 
 // KillNode sends SIGKILL to a node, counted from 0, and leaves it down.

@@ -19,8 +19,8 @@ import (
 	"github.com/onceline/onceline/localstack/rabbitmq/amqp"
 )
 
-// rabbitServer is the backend: the nodes of a real RabbitMQ cluster, and the port
-// mapper by which they find each other.
+// rabbitServer runs the nodes of a real RabbitMQ cluster, and the port mapper
+// (epmd) through which they find each other. It implements [emulator.Backend].
 type rabbitServer struct {
 	config   rabbitServerConfig
 	programs rabbitPrograms
@@ -28,7 +28,7 @@ type rabbitServer struct {
 	version  string
 	dir      string
 
-	mesh   *proxy.Mesh  // between the nodes; nil without Partitionable
+	mesh   *proxy.Mesh  // the proxies between the nodes; nil without Partitionable
 	lookup *proxy.Proxy // the port mapper's proxy; nil without a mesh
 
 	mu     sync.Mutex
@@ -225,7 +225,7 @@ func (b *rabbitServer) environment() []string {
 	}
 }
 
-// The parts of a node's name around its number.
+// A node's name is rabbitNodePrefix, the node's number and rabbitNodeHost.
 const (
 	rabbitNodePrefix = "onceline"
 	rabbitNodeHost   = "@localhost"
@@ -233,7 +233,7 @@ const (
 
 func rabbitNode(n int) string { return fmt.Sprint(rabbitNodePrefix, n, rabbitNodeHost) }
 
-// conf is a node's rabbitmq.conf.
+// conf returns the contents of node n's rabbitmq.conf.
 func (b *rabbitServer) conf(n int) string {
 	entries := map[string]string{
 		"log.console.level":        "warning",
@@ -287,7 +287,8 @@ func (b *rabbitServer) Stop(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Discard kills all nodes and the port mapper, because a clean stop takes a second.
+// Discard kills all nodes and the port mapper when their data is no longer
+// needed. A clean stop would take a second.
 func (b *rabbitServer) Discard(context.Context) error { return b.end() }
 
 // Kill sends SIGKILL to all running nodes. The port mapper drops their entries by itself.
@@ -335,7 +336,7 @@ func amqpVersion(ctx context.Context, port int) string {
 			if amqp.Method(dec.Uint32()) != amqp.ConnectionStart {
 				return ""
 			}
-			dec.Uint16() // the protocol's version
+			dec.Uint16() // skip the protocol's version
 			version, _ := dec.Table().Get("version")
 			s, _ := version.(string)
 			return s

@@ -23,8 +23,9 @@ func StartRedis(ctx context.Context, options ...ServerOption) (*Database, error)
 	return startRedis(ctx, newServerConfig(options), nil)
 }
 
-// startRedis runs one server. If more is not nil, it returns extra arguments, given the
-// server's own port and the proxy's port.
+// startRedis runs one server. If more is not nil, startRedis calls it with the
+// server's own port and the proxy's port, and adds the result to the server's
+// arguments.
 func startRedis(ctx context.Context, c serverConfig, more func(port, entry int) ([]string, error)) (*Database, error) {
 	path, version, err := findServer(ctx, "Valkey or Redis", "valkey-server or redis-server", "valkey-server", "redis-server")
 	if err != nil {

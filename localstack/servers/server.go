@@ -23,10 +23,11 @@ type Server struct {
 	process *singleServer
 }
 
-// Pid returns the process ID of the server, 0 when it does not run.
+// Pid returns the process ID of the server, or 0 if it isn't running.
 func (s *Server) Pid() int { return pids([]*serverProcess{s.process.now()})[0] }
 
-// singleServer is the backend of a server that is one process.
+// singleServer runs a server that consists of one process. It implements
+// [emulator.Backend].
 type singleServer struct {
 	name   string
 	config serverConfig
@@ -41,8 +42,9 @@ type singleServer struct {
 	ready func(ctx context.Context, port int) bool
 	// halt requests a clean stop; nil means SIGTERM.
 	halt func(*serverProcess)
-	// again reports whether to retry a start, given the end of the log of a server that
-	// exited while starting. nil means never.
+	// again reports whether to retry after the server exited while starting.
+	// Its argument is the end of the server's log. If again is nil, a start is
+	// never retried.
 	again func(said string) bool
 	// front, if not nil, creates the protocol-aware layer between the proxy and the running
 	// server.
@@ -171,7 +173,7 @@ func (b *singleServer) Direct() string {
 	return proxy.Loopback(b.port)
 }
 
-// closeFront closes the front.
+// closeFront closes the protocol-aware layer, if the server has one.
 func (b *singleServer) closeFront(ctx context.Context) error {
 	b.mu.Lock()
 	front := b.fronted

@@ -121,7 +121,8 @@ func openSQSServer(ctx context.Context, e *emulator.Core, b *singleServer) (*Ser
 //go:embed embed/localstack-requirements.txt
 var localStackRequirements []byte
 
-// localStackRelease is the one in embed/localstack-requirements.txt.
+// localStackRelease is the release that embed/localstack-requirements.txt
+// installs.
 const localStackRelease = "4.13.1"
 
 // StartLocalStack runs LocalStack, a third-party AWS emulator, in a child process, and
@@ -155,7 +156,7 @@ func localStackEnv(dir string, port int) []string {
 	return []string{
 		"SERVICES=sqs", "EAGER_SERVICE_LOADING=1", "STRICT_SERVICE_LOADING=1",
 		"GATEWAY_LISTEN=" + proxy.Loopback(port),
-		"GATEWAY_SERVER=hypercorn",         // the default one listens on all addresses
+		"GATEWAY_SERVER=hypercorn",         // the default gateway server listens on all addresses
 		"SQS_ENDPOINT_STRATEGY=dynamic",    // queue URLs use the address that the client dialled: the proxy's
 		"SQS_DISABLE_CLOUDWATCH_METRICS=1", // CloudWatch isn't loaded
 		"DISABLE_EVENTS=1", "SKIP_SSL_CERT_DOWNLOAD=1", "DNS_ADDRESS=0",

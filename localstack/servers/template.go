@@ -14,8 +14,9 @@ import (
 	"path/filepath"
 )
 
-// template is the path of a cached zip file of a directory that a program generates
-// slowly and identically each time. It is "" if there is no cache directory.
+// template is the path of a cached zip file that holds an empty data directory.
+// Unpacking it is faster than running a program such as initdb again. The path
+// is "" if there is no cache directory.
 type template string
 
 // template returns the template for the installed version of program with these
@@ -33,8 +34,9 @@ func (c *serverConfig) template(program string, args []string) template {
 	return template(filepath.Join(dir, fmt.Sprintf("%s-%x.zip", filepath.Base(program), sum[:8])))
 }
 
-// fill creates dir for owner, unless it exists. It unpacks the template, or runs program
-// if the template is missing or damaged.
+// fill creates the data directory dir, owned by owner, unless it exists. It
+// unpacks the template if it can. Otherwise it calls program to create dir, and
+// saves the result as the template.
 func (t template) fill(dir string, owner *user.User, program func() error) error {
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
 		return err

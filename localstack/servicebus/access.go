@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// Claims is a set of the permissions of a shared access policy (SB-F-67).
+// Claims is a set of the permissions that a shared access policy grants: Send,
+// Listen and Manage, which Azure calls claims (SB-F-67).
 type Claims uint8
 
 // The claims. Manage includes the other two.
@@ -33,7 +34,7 @@ type accessKey struct {
 	claims Claims
 }
 
-// SharedAccessKey is [SharedAccessPolicy] with all claims.
+// SharedAccessKey adds a key that has all claims. See [SharedAccessPolicy].
 func SharedAccessKey(name, key string) Option { return SharedAccessPolicy(name, key, Manage) }
 
 // SharedAccessPolicy adds a key with which clients can sign tokens. A server with keys
@@ -64,7 +65,7 @@ func (s *Server) checkKey(name, key string) Claims {
 	return 0
 }
 
-// claimsOfLocked returns the claims of a client on an entity. s.mu is held.
+// claimsOfLocked returns the claims that a connection has on an entity.
 func (s *Server) claimsOfLocked(c *conn, entity string) Claims {
 	if len(s.keys) == 0 {
 		return Manage &^ s.withheld
@@ -100,8 +101,8 @@ func denial(need Claims, address string) string {
 	return "Unauthorized access. '" + need.String() + "' claim(s) are required to perform this operation on '" + address + "'."
 }
 
-// entityOf is the key of the entity that an address or audience belongs to: "" for
-// $cbs.
+// entityOf returns the map key of the entity that a link address or a token's
+// audience refers to. It returns "" for $cbs.
 func entityOf(address string) string {
 	k := key(address)
 	if k == "$cbs" {
@@ -156,7 +157,7 @@ func (s *Server) checkToken(token, audience string) (claims Claims, reason strin
 	}
 	scope, err := url.QueryUnescape(sr)
 	if !strings.Contains(scope, "://") && strings.Contains(strings.ToLower(audience), "://"+strings.ToLower(scope)) {
-		scope = "" // the namespace as a whole, by its host
+		scope = "" // a token for the bare host name covers the whole namespace
 	}
 	if err != nil || !within(key(audience), key(scope)) {
 		return 0, "InvalidAudience: the token is not for '" + audience + "'."

@@ -166,11 +166,12 @@ func (s *Server) drop(q *queue) {
 
 var deleted = amqp.Error{Condition: "amqp:not-found", Description: "The messaging entity has been deleted."}
 
-// changed is the reason with which links are detached when their entity's
-// properties change, as the service does (SB-F-45).
+// changed is the error with which links are detached when their entity's
+// properties change, as on the service (SB-F-45).
 var changed = amqp.Error{Condition: "amqp:link:detach-forced", Description: "The link is force detached by the broker because the entity was updated."}
 
-// detachFrom detaches the links that match which, with the given error.
+// detachFrom detaches every link for which the function returns true, and sends
+// reason as the error.
 func (s *Server) detachFrom(reason amqp.Error, which func(*link) bool) {
 	for c := range s.conns {
 		for _, ch := range c.channels {
@@ -291,7 +292,8 @@ func (q *queue) counts() Counts {
 	return c
 }
 
-// lastName is the last part of a subscription's path, its own name.
+// lastName returns a subscription's own name, which is the last segment of its
+// path.
 func (q *queue) lastName() string { return q.path[strings.LastIndexByte(q.path, '/')+1:] }
 
 // formatTime formats a time, including the zero time, as the HTTP interface does.

@@ -26,7 +26,8 @@ type atomRequest struct {
 	body         []byte
 }
 
-// atomAnswer is a status and a document, whose root is entry, feed or error.
+// atomAnswer is an HTTP response of the administration interface. Its body is
+// an XML entry, feed or error.
 type atomAnswer struct {
 	status int
 	body   string
@@ -173,8 +174,9 @@ func (s *Server) route(r *atomRequest) atomAnswer {
 	return s.rulesRequest(r, q, r.path[ruleStart:])
 }
 
-// segment finds the path segment name. end is the end of the text before it,
-// and start is the start of the text after it.
+// segment finds the segment name in path. It returns indexes such that
+// path[:end] precedes the segment and path[start:] follows it, without the
+// slashes.
 func segment(path, name string) (end, start int, ok bool) {
 	if rest, found := strings.CutSuffix(path, "/"+name); found {
 		return len(rest), len(path), true

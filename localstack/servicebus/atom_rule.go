@@ -79,8 +79,8 @@ func typedValue(typ, text string) (any, error) {
 	return nil, fmt.Errorf("unknown value type %q", typ)
 }
 
-// systemFields are the properties that a correlation filter names, in the order of
-// the document.
+// systemFields returns the system properties that a correlation filter can
+// test, in their XML order.
 func (f *filterDescription) systemFields() []struct {
 	name  string
 	value *string
@@ -144,7 +144,7 @@ func (f *filterDescription) filter() (filter, error) {
 	return nil, fmt.Errorf("unknown filter type %q", f.Type)
 }
 
-// describe writes the description of a rule.
+// describe returns the rule's XML description.
 func (r *rule) describe() string {
 	var w writer
 	w.WriteString("<RuleDescription" + schemas + ">")

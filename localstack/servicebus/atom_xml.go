@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// document is an entry with the description of an entity in it.
+// document is the Atom entry in a PUT request. It holds the description of one
+// entity or rule.
 type document struct {
 	Queue        *description     `xml:"content>QueueDescription"`
 	Topic        *description     `xml:"content>TopicDescription"`
@@ -177,7 +178,7 @@ func (w *writer) int(name string, v int64) { w.text(name, strconv.FormatInt(v, 1
 
 const schemas = ` xmlns="http://schemas.microsoft.com/netservices/2010/10/servicebus/connect" xmlns:i="http://www.w3.org/2001/XMLSchema-instance"`
 
-// describe writes the description of a queue or subscription.
+// describe returns the XML description of a queue or subscription.
 func (q *queue) describe() string {
 	var w writer
 	p, c := q.p, q.counts()
@@ -260,7 +261,7 @@ func (w *writer) countDetails(c Counts) {
 	w.WriteString("</CountDetails>")
 }
 
-// describe writes the description of a topic.
+// describe returns the XML description of a topic.
 func (t *topic) describe() string {
 	var w writer
 	p, c := t.p, t.waiting.counts()

@@ -17,8 +17,9 @@ func selfSigned() *tls.Config {
 	return &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return certificate() }}
 }
 
-// certificate is created at the first handshake. All servers of a process share it, so a
-// client that trusts it keeps working after a reset.
+// certificate returns the self-signed certificate, which is created at the
+// first handshake. All servers of a process share it, so a client that trusts
+// it keeps working after a reset.
 var certificate = sync.OnceValues(func() (*tls.Certificate, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

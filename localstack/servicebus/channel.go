@@ -12,17 +12,18 @@ import (
 const handleMax = 4999
 
 // channel is an AMQP session. The name avoids confusion with Service Bus
-// sessions. The server's mutex guards it.
+// sessions. The server's mutex guards it. The methods that handle a client's
+// frame take the mutex, and the others need it held.
 type channel struct {
 	c      *conn
 	number uint16
-	links  map[uint32]*link // by the client's handle, which the server uses too
+	links  map[uint32]*link // keyed by the client's handle, which the server uses too
 
 	nextIn  uint32   // transfers received
 	granted uint32   // transfers that the client may still send
 	nextOut uint32   // transfers sent
 	room    uint32   // transfers that the client still accepts
-	held    [][]byte // complete frames of a partly sent message, waiting for the window
+	held    [][]byte // encoded frames of a partly sent message, which wait for room in the client's window
 
 	out deliveries
 }
@@ -73,7 +74,7 @@ func (ch *channel) flow(fields *amqp.Fields) error {
 	if l == nil {
 		return nil // the server has just detached the link
 	}
-	if l.receives || l.node != nil { // not a receiver of an entity's messages
+	if l.receives || l.node != nil { // the link doesn't receive an entity's messages, so no Receive fault applies
 		l.grant(w, now)
 		return nil
 	}
@@ -118,8 +119,8 @@ func (ch *channel) sendDisposition(role bool, id uint32, state amqp.State) {
 }
 
 // sendMessage sends a message, split to fit the client's frame size. Frames
-// beyond the session window wait for the next flow, and ready blocks other
-// messages until then.
+// that exceed the client's session window are held until its next flow frame.
+// Until then, canSend returns false.
 func (ch *channel) sendMessage(t amqp.Transfer, payload []byte) {
 	room := int(ch.c.peerFrame) - 64 - len(t.DeliveryTag)
 	for first := true; first || len(payload) > 0; first = false {
@@ -160,7 +161,8 @@ func (ch *channel) ready() bool {
 	}
 	if ch.c.full() {
 		ch.c.stalled.Store(true)
-		// The writer may have drained the output before it saw the flag.
+		// Check again, because the writer may have drained the output before
+		// the flag was set.
 		return !ch.c.full()
 	}
 	return true
@@ -215,7 +217,8 @@ func (d *deliveries) get(id uint32) delivery {
 	return d.slots[d.head+int(i)]
 }
 
-// bounds clips a range of IDs to those that are known.
+// bounds clips the delivery IDs first to last to those that d holds. It returns
+// the first remaining ID and their number.
 func (d *deliveries) bounds(first, last uint32) (from uint32, n int) {
 	from = first
 	if int32(from-d.first) < 0 {

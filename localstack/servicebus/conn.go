@@ -18,16 +18,16 @@ const (
 	overfull   = 8 << 20 // unwritten bytes at which reading pauses
 )
 
-// conn is an AMQP connection. Its reader handles frames under the server's
-// mutex. Its writer sends all of out at once, so frames added during a write
-// are batched.
+// conn is an AMQP connection. Its reader goroutine handles frames under the
+// server's mutex, and appends responses to out. Its writer goroutine sends all
+// of out in one write, so frames that are added during a write are batched.
 type conn struct {
 	s  *Server
 	nc net.Conn
 	fr *amqp.FrameReader
 
 	mu     sync.Mutex // acquired after the server's mutex
-	cond   sync.Cond  // signalled when out is taken or the connection is ending
+	cond   sync.Cond  // signalled when the writer takes out, or the connection is ending
 	out    []byte
 	spare  []byte
 	closed bool // nothing more is written
@@ -37,7 +37,7 @@ type conn struct {
 
 	heard   atomic.Int64 // time of the last received frame, in real Unix nanoseconds
 	beat    atomic.Int64 // heartbeat interval in nanoseconds; 0 before open
-	stalled atomic.Bool  // messages were held back because out was congested
+	stalled atomic.Bool  // deliveries were paused because out exceeded its limit
 
 	// The server's mutex guards the rest.
 	peerFrame uint32                 // the client's maximum frame size in bytes
@@ -47,7 +47,8 @@ type conn struct {
 	channels  map[uint16]*channel
 	ended     bool
 
-	// Only the reader uses paused, which injectFaultLocked sets on its behalf.
+	// paused belongs to the reader goroutine, which sets it in
+	// injectFaultLocked.
 	paused chan struct{} // closed when a delayed request has run; later frames wait for it
 }
 
@@ -157,8 +158,9 @@ func (c *conn) waitForRoom() {
 	c.mu.Unlock()
 }
 
-// write writes out, and sends heartbeats when idle. It stops after finish or
-// cut, and closes the connection.
+// write is the writer goroutine. It sends the contents of c.out, and heartbeats
+// when idle. It returns after closeAfterFlush or cut, and closes the
+// connection.
 func (c *conn) write() {
 	defer c.nc.Close()
 	tick := time.NewTimer(idle)

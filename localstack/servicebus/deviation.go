@@ -7,10 +7,10 @@ import (
 	"github.com/onceline/onceline/localstack/fault"
 )
 
-// losesLock reports whether the fault.ExpireLease deviation ends the lock of a
-// message that is being completed on its first delivery (SB-F-43). On a session
-// it ends the session's lock (SB-F-24). The deviation is skipped if it would
-// dead-letter a message.
+// losesLock ends the lock of a message just as its first delivery is completed,
+// if the deviator selects [fault.ExpireLease] (SB-F-43). It reports whether it
+// did. For a session it ends the session's lock (SB-F-24). It does nothing if
+// losing the lock would dead-letter a message.
 func (q *queue) losesLock(m *message, now time.Time) bool {
 	if m.count > 0 || q.p.MaxDeliveries == 1 || q.parent != nil || m.isDeferred || q.sessionful() && !m.session.mayExpire() ||
 		!q.s.faults.Deviates(fault.ExpireLease, fault.Site{Entity: q.path, Message: strconv.FormatInt(m.seq, 10)}) {
@@ -25,8 +25,8 @@ func (q *queue) losesLock(m *message, now time.Time) bool {
 	return true
 }
 
-// mayExpire reports whether the session has a holder, and its locked messages would all be
-// redelivered if the lock ended.
+// mayExpire reports whether a receiver holds the session, and losing the lock
+// would dead-letter none of its messages.
 func (ss *session) mayExpire() bool {
 	if ss == nil || ss.holder == nil {
 		return false

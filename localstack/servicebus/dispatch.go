@@ -24,8 +24,8 @@ func (q *queue) pump(now time.Time) {
 		}
 		l := q.rotation[q.turn]
 		if l.credit == 0 || l.gone || !l.ch.ready() {
-			// The receiver is added again on its next flow, or when its output
-			// drains.
+			// The receiver rejoins the rotation with its next flow frame, or
+			// when its connection's output has drained.
 			q.removeFromRotation(l)
 			continue
 		}

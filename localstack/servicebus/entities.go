@@ -36,16 +36,18 @@ func (s *Server) Entities() []entity.Info {
 	return list
 }
 
-// Rule selects the messages that a subscription gets. Without a filter it selects all.
+// Rule selects the messages that a subscription receives. A rule without a
+// filter selects all messages.
 type Rule struct {
 	Name string
 
 	// SQLFilter is a filter expression. Leave it empty for a correlation filter.
 	SQLFilter string
 
-	// System and Application make a correlation filter: all of these properties must be
-	// equal. The keys of System are CorrelationId, MessageId, To, ReplyTo, Label,
-	// SessionId, ReplyToSessionId and ContentType.
+	// System and Application form a correlation filter, which selects the
+	// messages that have all of these property values. The keys of System are
+	// CorrelationId, MessageId, To, ReplyTo, Label, SessionId, ReplyToSessionId
+	// and ContentType.
 	System      map[string]string
 	Application map[string]any
 

@@ -15,11 +15,11 @@ const (
 	MinWindow            = 20 * time.Second
 	MaxWindow            = 7 * 24 * time.Hour
 	DefaultMaxDeliveries = 10
-	MaxID                = 128      // characters of a message or session ID (SB-F-01, SB-F-23)
-	StandardSize         = 262144   // bytes of a message on the standard tier (SB-F-11)
-	PremiumSize          = 1048576  // bytes of a message on the premium tier, by default (SB-F-11)
-	MaxProperty          = 32 << 10 // bytes of one application property (SB-F-63)
-	MaxProperties        = 64 << 10 // bytes of all application properties (SB-F-63)
+	MaxID                = 128      // the most characters in a message or session ID (SB-F-01, SB-F-23)
+	StandardSize         = 262144   // the largest message on the standard tier, in bytes (SB-F-11)
+	PremiumSize          = 1048576  // the default for the largest message on the premium tier, in bytes (SB-F-11)
+	MaxProperty          = 32 << 10 // the largest application property, in bytes (SB-F-63)
+	MaxProperties        = 64 << 10 // the largest total of a message's application properties, in bytes (SB-F-63)
 	MaxHops              = 4        // times that a message can be forwarded before it is dead-lettered (SB-F-19)
 )
 
@@ -106,7 +106,7 @@ func (p *QueueProperties) complete() error {
 	return nil
 }
 
-// The names of sub-queues below their entity.
+// The path suffixes of an entity's two dead-letter sub-queues.
 const (
 	deadLetterName = "$DeadLetterQueue"
 	transferName   = "$Transfer/$DeadLetterQueue"

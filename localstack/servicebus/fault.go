@@ -52,10 +52,10 @@ func matches(path string) func(string) bool {
 	}
 }
 
-// injectFaultLocked injects a fault into a request on c. apply executes the request,
-// responds if answer is true, and reports whether the request succeeded. refuse
-// responds with an error. The server's mutex is held during injectFaultLocked and both
-// callbacks.
+// injectFaultLocked injects a fault into a request on c. apply executes the
+// request, responds if answer is true, and reports whether the request
+// succeeded. refuse responds with an error. Both callbacks run with the
+// server's mutex held.
 func (s *Server) injectFaultLocked(inj *fault.Injection, c *conn, apply func(now time.Time, answer bool) bool, refuse func(code int)) {
 	f := inj.Fault()
 	s.tracef("fault %s", f.Kind)
@@ -94,7 +94,8 @@ func (s *Server) injectFaultLocked(inj *fault.Injection, c *conn, apply func(now
 	}
 }
 
-// busy is the default code of an Error fault.
+// busy is the status "server busy", which is the default code of an Error
+// fault.
 const busy = 503
 
 // conditions maps the status codes of $management to AMQP errors.

@@ -17,7 +17,8 @@ var errEnd = errors.New("servicebus: the client closed the connection")
 // name and value.
 var mechanisms = []amqp.Symbol{"MSSBCBS", "PLAIN", "ANONYMOUS", "EXTERNAL"}
 
-// read reads the connection to its end.
+// read performs the handshake, and then handles frames until the connection
+// ends.
 func (c *conn) read() error {
 	if err := c.handshake(); err != nil {
 		return err
@@ -151,7 +152,7 @@ func notAllowed(format string, args ...any) error {
 	return &protocolError{"amqp:not-allowed", fmt.Sprintf(format, args...)}
 }
 
-// frame applies one frame.
+// frame handles one AMQP frame.
 func (c *conn) frame(f amqp.Frame) error {
 	r := amqp.NewReader(f.Body)
 	code, fields, err := r.Composite()
@@ -172,8 +173,8 @@ func (c *conn) frame(f amqp.Frame) error {
 	ch := c.channels[f.Channel]
 	c.s.mu.Unlock()
 	if ch == nil && (code == amqp.CodeEnd || code == amqp.CodeDetach) {
-		// The vendor's library ignores these frames, because a session's begin or
-		// end may have been abandoned (SB-F-55).
+		// The vendor's library ignores these frames too, because a client may
+		// have abandoned a session's begin or end (SB-F-55).
 		c.s.tracef("frame 0x%x on channel %d, which has no session: ignored", code, f.Channel)
 		return nil
 	}

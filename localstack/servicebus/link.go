@@ -9,14 +9,16 @@ import (
 	"github.com/onceline/onceline/localstack/servicebus/amqp"
 )
 
-// senderCredit is the credit of a client's sender, topped up when half is used.
+// senderCredit is the link credit that the server grants to a client's sender.
+// It is topped up when half of it is used.
 const senderCredit = 1000
 
 // link is a client's AMQP link: a sender, a receiver, or one half of a
-// request-response pair for $cbs or $management. The server's mutex guards it.
+// request-response pair for $cbs or $management. The server's mutex guards it,
+// and must be held to call its methods, except handleRequest.
 type link struct {
 	ch       *channel
-	attach   amqp.Attach // the client's attach
+	attach   amqp.Attach // the attach frame that the client sent
 	receives bool        // the client sends and the server receives
 	gone     bool
 	muted    bool // a fault drops the response to attach
@@ -28,7 +30,7 @@ type link struct {
 
 	credit     uint32
 	count      uint32 // deliveries so far
-	inRotation bool   // is in q.rotation
+	inRotation bool   // the link is in q.rotation
 	session    *session
 	stalled    bool         // a delivery was lost, so the session sends no more on this link
 	timeout    *sessionWait // set while the receiver waits for any session
@@ -40,7 +42,7 @@ type link struct {
 	replies [][]byte // responses that wait for credit
 }
 
-// path is the entity that the link's requests concern.
+// path returns the path of the link's entity.
 func (l *link) path() string {
 	switch {
 	case l.node != nil:
@@ -276,8 +278,8 @@ func (l *link) topUp() {
 	ch.c.send(w.Append(b), at)
 }
 
-// grant applies the credit that a client gives its receiver. The credit is
-// relative to the deliveries that the client had seen when it sent the flow.
+// grant applies the link credit in a flow frame from the client. The credit is
+// relative to the deliveries that the client had seen when it sent the frame.
 func (l *link) grant(w amqp.Flow, now time.Time) {
 	if l.receives {
 		if w.Echo {

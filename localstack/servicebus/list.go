@@ -19,7 +19,7 @@ type place struct {
 type list struct {
 	which      int
 	head, tail *message
-	hint       *message // the last message that insertBySeq inserted
+	hint       *message // the last message that insertBySeq inserted, where its next search starts
 	n          int
 }
 

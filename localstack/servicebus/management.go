@@ -9,7 +9,8 @@ import (
 	"github.com/onceline/onceline/localstack/servicebus/amqp"
 )
 
-// manage answers a request to an entity's $management node.
+// manage executes a request to an entity's $management node, and returns the
+// response.
 func (s *Server) manage(r *request, now time.Time) answer {
 	if costsCredits(r.operation) && !s.credits.Take(0) {
 		return failed(busy, throttled.Condition, throttled.Description)
@@ -60,8 +61,8 @@ func notFoundResponse(format string, args ...any) answer {
 	return failed(404, "com.microsoft:message-not-found", fmt.Sprintf(format, args...))
 }
 
-// messages returns the response that carries ms, or the status 204 if there are none.
-// Unless they are peeked, locked messages come with their lock tokens.
+// messages returns a response that carries ms, or has status 204 if ms is
+// empty. If peeked is false, each locked message comes with its lock token.
 func messages(ms []*message, peeked bool) answer {
 	if len(ms) == 0 {
 		return answer{code: 204, text: "No content"}
@@ -338,9 +339,9 @@ func (q *queue) sessionRequest(r *request, now time.Time) answer {
 	return answer{code: 200, text: "OK"}
 }
 
-// listSessions lists the sessions that have messages or a state, or, since a given
-// time, those whose state was set after it. Clients ask for the former with a time
-// in the year 10000.
+// listSessions lists the sessions whose state was set after the request's
+// last-updated-time. If that time is in the year 9999 or later, it lists all
+// sessions that have messages or a state. Clients send the year 10000 for that.
 func (q *queue) listSessions(r *request) answer {
 	since, _ := r.get("last-updated-time").(time.Time)
 	skip, _ := integer(r.get("skip"))

@@ -10,7 +10,7 @@ import (
 	"github.com/onceline/onceline/localstack/servicebus/amqp"
 )
 
-// The annotations of messages that the service knows.
+// The message annotations that Service Bus defines.
 const (
 	annScheduled   = "x-opt-scheduled-enqueue-time"
 	annSequence    = "x-opt-sequence-number"
@@ -53,7 +53,7 @@ type message struct {
 	hops        int
 	enqueued    time.Time
 	expires     time.Time // zero: never
-	source      string    // the entity that dead-lettered it
+	source      string    // the entity that dead-lettered the message
 
 	state       state
 	isDeferred  bool // stays true while a deferred message is locked
@@ -179,10 +179,12 @@ func (m *message) expire(limit time.Duration) {
 	}
 }
 
-// forever is the time to live from which a message never expires.
+// forever is the threshold for unlimited durations. A message with a time to
+// live of at least forever never expires.
 const forever = 200 * 365 * 24 * time.Hour
 
-// append appends the message as a receiver gets it. A peek doesn't show the lock (SB-F-602).
+// append appends the message's AMQP encoding for a receiver. If peeked is true,
+// it omits the lock (SB-F-602).
 func (m *message) append(b []byte, peeked bool) []byte {
 	showLock := m.state == locked && !peeked
 	h := m.header

@@ -16,7 +16,8 @@ type mgmtNode struct {
 	entity string // the entity's path; "" for $cbs
 }
 
-// node returns the node at an address; nil if there is none.
+// node returns the $cbs or $management node at an address, or nil if the
+// address names neither.
 func (s *Server) node(address string) *mgmtNode {
 	k := key(address)
 	if k == "$cbs" {
@@ -35,7 +36,8 @@ func (s *Server) node(address string) *mgmtNode {
 	return nil
 }
 
-// hasNode reports whether the connection has a link like l to $cbs.
+// hasNode reports whether the connection already has another link to $cbs in
+// the same direction as l.
 func (c *conn) hasNode(l *link) bool {
 	for _, ch := range c.channels {
 		for _, o := range ch.links {
@@ -47,31 +49,31 @@ func (c *conn) hasNode(l *link) bool {
 	return false
 }
 
-// request is a client's request to a node.
+// request is a client's request to a $cbs or $management node.
 type request struct {
 	c         *conn
 	entity    string
 	id        amqp.Raw // message ID, which the response repeats
-	from      *link    // nil if the response is to be lost
+	from      *link    // the link that carried the request; nil if a fault drops the response
 	replyTo   string   // may be empty
 	operation string
 	props     amqp.Map
 	body      any
 }
 
-// get returns a value of the body's map.
+// get returns the value for key in the request's body, which is a map.
 func (r *request) get(key string) any {
 	m, _ := r.body.(amqp.Map)
 	return m.Get(key)
 }
 
-// text returns a string of the body's map.
+// text returns the string for key in the request's body, or "".
 func (r *request) text(key string) string {
 	s, _ := r.get(key).(string)
 	return s
 }
 
-// answer is a node's response.
+// answer is the response of a $cbs or $management node.
 type answer struct {
 	code      int32
 	text      string
@@ -209,7 +211,8 @@ func (s *Server) putToken(r *request) answer {
 	return answer{code: 202, text: "Accepted"}
 }
 
-// reply sends an answer on the link that the request names.
+// reply sends the response to the request, on the link that responseLink
+// selects.
 func (r *request) reply(a answer) {
 	l := r.responseLink()
 	if l == nil {

@@ -10,7 +10,7 @@ import (
 )
 
 // queue is a queue, a subscription, or a sub-queue of one. The server's mutex
-// guards it.
+// guards it, and must be held to call its methods.
 type queue struct {
 	s    *Server
 	path string
@@ -27,7 +27,7 @@ type queue struct {
 	ready     list // unused with sessions
 	locked    list // ordered by lock expiry; unused with sessions
 	tokens    map[amqp.UUID]*message
-	held      map[int64]*message // deferred and scheduled
+	held      map[int64]*message // deferred and scheduled messages, by sequence number
 	scheduled dueHeap
 	expiring  dueHeap
 	history   dedupHistory
@@ -134,7 +134,7 @@ func (q *queue) lock(m *message, ss *session, now time.Time) {
 	m.state = locked
 	m.token = q.s.newToken()
 	q.tokens[m.token] = m
-	if ss != nil { // the session's lock is the message's (SB-F-23)
+	if ss != nil { // a message in a session is locked for as long as its session is (SB-F-23)
 		m.lockedUntil = ss.until
 		ss.locked.pushBack(m)
 		return
@@ -295,9 +295,9 @@ func (h *dueHeap) Pop() any {
 	return x
 }
 
-// timer calls a function at the earliest time that it was armed for. Arming it
+// timer calls a function at the earliest time for which it was armed. Arming it
 // for a later time has no effect, so the function must check what is due and
-// arm the timer again.
+// arm the timer again. The function runs with the server's mutex held.
 type timer struct {
 	t  *clock.Timer
 	at time.Time

@@ -11,9 +11,9 @@ import (
 // A message costs one credit each time it is sent, delivered or peeked, and one for each rule
 // of a topic's subscriptions. A request to the administration API costs ten.
 //
-// If no credit is left, a request fails with com.microsoft:server-busy, or with the status
-// 429. So does accepting a session. Deliveries on open links wait for the next second (SB-F-601).
-// By default there is no limit.
+// If no credit is left, a request fails with com.microsoft:server-busy, or with
+// the status 429. Accepting a session fails too. Deliveries on open links wait
+// for the next second (SB-F-601). By default there is no limit.
 func Quotas() Option {
 	return func(s *Server) { s.credits = quota.New(s.clock, 1000, time.Second) }
 }
@@ -45,8 +45,8 @@ func costsCredits(operation string) bool {
 	return false
 }
 
-// mayDeliverLocked reports whether a credit is left for a delivery. If not, deliveries
-// resume in the next period.
+// mayDeliverLocked reports whether the quota allows another delivery. If not,
+// it arranges for deliveries to resume in the next second.
 func (q *queue) mayDeliverLocked() bool {
 	if q.s.credits.Take(0) {
 		return true

@@ -10,14 +10,14 @@ import (
 	"github.com/onceline/onceline/localstack/servicebus/sqlfilter"
 )
 
-// defaultRule is the name of the rule that a subscription is made with.
+// defaultRule is the name of the rule that a new subscription has.
 const defaultRule = "$Default"
 
 // rule selects the messages that a subscription receives, and may modify them.
 type rule struct {
 	name    string
 	filter  filter
-	action  *action // nil: none
+	action  *action // nil if the rule has no action
 	created time.Time
 }
 
@@ -65,7 +65,7 @@ func (c *correlation) match(view *view) (bool, error) {
 	return true, nil
 }
 
-// sqlFilter is an expression of the SQL-like language.
+// sqlFilter is a rule's SQL filter, with the source text that listings report.
 type sqlFilter struct {
 	expression string
 	params     []appValue
@@ -87,7 +87,8 @@ func paramMap(params []appValue) map[string]any {
 
 func (f *sqlFilter) match(v *view) (bool, error) { return f.filter.Match(v) }
 
-// sameValue compares two values of properties; integers of all widths are alike.
+// sameValue reports whether two property values are equal. It ignores the width
+// of integers.
 func sameValue(a, b any) bool {
 	if x, ok := integer(a); ok {
 		y, ok := integer(b)
@@ -222,7 +223,8 @@ func textOf(s *string) any {
 	return *s
 }
 
-// action changes a message on its way into a subscription.
+// action is a rule's SQL action, which modifies the subscription's copy of a
+// message.
 type action struct {
 	expression string
 	params     []appValue

@@ -15,7 +15,8 @@ import (
 	"github.com/onceline/onceline/localstack/servicebus/amqp"
 )
 
-// Server is one namespace. Its methods are safe for concurrent use.
+// Server emulates one Service Bus namespace. Its methods are safe for
+// concurrent use.
 type Server struct {
 	clock   *clock.Clock
 	faults  fault.Set
@@ -27,11 +28,11 @@ type Server struct {
 	credits *quota.Limiter           // nil without Quotas
 	tls     *tls.Config
 	http    *httpFront
-	work    sync.WaitGroup // connections and acceptors
+	work    sync.WaitGroup // counts the goroutines that accept or serve connections
 
 	mu        sync.Mutex
-	queues    map[string]*queue // subscriptions and sub-queues too, by key
-	topics    map[string]*topic // by key
+	queues    map[string]*queue // includes subscriptions and sub-queues; keyed by entityKey
+	topics    map[string]*topic // keyed by entityKey
 	conns     map[*conn]struct{}
 	raw       map[net.Conn]struct{} // all accepted connections
 	listeners map[net.Listener]struct{}
@@ -111,7 +112,7 @@ func (s *Server) Restart(kill bool) {
 			c.finish()
 		}
 	}
-	for c := range s.conns { // before releasing locks, so that these connections receive no messages
+	for c := range s.conns { // stop deliveries first, so that the released messages don't go to these connections
 		for _, ch := range c.channels {
 			for _, l := range ch.links {
 				l.leave()
@@ -192,8 +193,9 @@ func (s *Server) sizeOf(p *QueueProperties) int {
 	return s.maxSize
 }
 
-// target returns the queue or topic at an address; nil if there is none, or if
-// nothing can be sent there.
+// target returns the queue or topic at an address. It returns nil if the entity
+// doesn't exist, or is a subscription or sub-queue, to which clients can't
+// send.
 func (s *Server) target(address string) target {
 	k := key(address)
 	if t := s.topics[k]; t != nil {

@@ -8,7 +8,7 @@ import (
 
 // session is a Service Bus session: the messages of a queue with one session
 // ID. One receiver at a time locks it and receives the messages in order
-// (SB-F-23).
+// (SB-F-23). The server's mutex guards it.
 type session struct {
 	q             *queue
 	id            string
@@ -16,9 +16,9 @@ type session struct {
 	holder        *link
 	until         time.Time
 	timer         timer
-	offered       bool // is in q.offered
+	offered       bool // the session is in q.offered
 
-	state    []byte // nil: none was set
+	state    []byte // nil if no state is set
 	stateSet time.Time
 }
 
@@ -33,12 +33,12 @@ func (q *queue) session(id string) *session {
 	return ss
 }
 
-// offer records that a session has messages. A locked session is scheduled for
-// delivery, and an unlocked one becomes available to receivers that accept any
-// session.
+// offer records that a session has messages to deliver. If a receiver holds the
+// session, the next call of deliverReady sends them. Otherwise the session
+// becomes available to receivers that accept any session.
 func (q *queue) offer(ss *session) {
 	if ss.holder != nil {
-		if ss.ready.n == 1 { // further messages are delivered with the first
+		if ss.ready.n == 1 { // with more messages, the session was already added for the first one
 			q.woken = append(q.woken, ss)
 		}
 		return
@@ -68,8 +68,8 @@ func (q *queue) grantSessions(now time.Time) {
 	}
 }
 
-// freeSession takes the session that has waited longest with messages ready and no
-// holder.
+// freeSession removes and returns the longest-waiting session that has ready
+// messages and no holder. It returns nil if there is none.
 func (q *queue) freeSession() *session {
 	for len(q.offered) > 0 {
 		ss := q.offered[0]

@@ -18,7 +18,7 @@ var lockLost = amqp.Error{Condition: condLockLost, Description: lockLostText}
 // settlement is a client's request to settle a locked message.
 type settlement struct {
 	verb                verb
-	props               []property // to change on the message
+	props               []property // the properties to change on the message
 	reason, description string
 }
 
@@ -69,10 +69,11 @@ func (ch *channel) disposition(fields *amqp.Fields) error {
 	return nil
 }
 
-// matchDispositionFault returns the fault to inject into a disposition, or nil. A
-// release has no fault class and matches only by name. The SDK sends releases
-// automatically for messages that the application never saw (SB-F-53), so
-// losing their responses would not test settles (SB-F-162).
+// matchDispositionFault returns the fault to inject into a disposition, or nil.
+// A release belongs to no operation class, so only a fault with the API
+// "disposition" matches it. The SDK sends releases automatically for messages
+// that the application never saw (SB-F-53), so losing their responses would not
+// test settles (SB-F-162).
 func (s *Server) matchDispositionFault(ch *channel, first uint32, n int, st settlement) *fault.Injection {
 	if s.faults.Armed() == nil {
 		return nil
@@ -139,7 +140,7 @@ func (ch *channel) settleEach(first uint32, n int, v verb, answer bool, do func(
 			ch.sendDisposition(amqp.RoleSender, first+i, v.outcome(e))
 		}
 		if ss := d.l.session; ss != nil && e.Condition == sessionLost.Condition {
-			ss.expire(ch.c.s.clock.Now()) // if its lock has ended
+			ss.expire(ch.c.s.clock.Now()) // releases the session if its lock has ended
 		}
 		if last != nil && last != d.l.q {
 			last.pump(last.s.clock.Now())
@@ -152,8 +153,8 @@ func (ch *channel) settleEach(first uint32, n int, v verb, answer bool, do func(
 	return all
 }
 
-// settle settles the message with this lock token. The caller must pump the
-// queue afterwards.
+// settle settles the message with this lock token. The caller must call
+// deliverReady afterwards.
 func (q *queue) settle(token amqp.UUID, st settlement, now time.Time) amqp.Error {
 	m := q.tokens[token]
 	if m == nil || !m.lockedUntil.After(now) || st.verb == complete && q.losesLock(m, now) {

@@ -20,7 +20,8 @@ func (s *Server) ExpireTokens() {
 	}
 }
 
-// detachDeniedLocked detaches the links for which missing returns any claims.
+// detachDeniedLocked detaches each link that lacks a claim. missing returns the
+// claims that a link lacks.
 func (c *conn) detachDeniedLocked(missing func(*link) Claims) {
 	for _, ch := range c.channels {
 		for _, l := range ch.links {
@@ -29,7 +30,7 @@ func (c *conn) detachDeniedLocked(missing func(*link) Claims) {
 				continue
 			}
 			end := l.detach
-			if l.timeout != nil { // it waits for a session, so its attach has no response yet
+			if l.timeout != nil { // the link waits for a session, so its attach has no response yet
 				end = l.refuse
 			}
 			end(amqp.Error{Condition: "amqp:unauthorized-access", Description: denial(need, l.path())})

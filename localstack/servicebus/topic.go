@@ -9,13 +9,14 @@ import (
 )
 
 // topic copies incoming messages to its subscriptions. It stores only scheduled
-// messages and the duplicate detection history, both in waiting.
+// messages and the duplicate detection history, both in the queue named
+// waiting. The server's mutex guards it.
 type topic struct {
 	s       *Server
 	path    string
 	p       *QueueProperties
 	waiting *queue
-	subs    []*queue // by name
+	subs    []*queue // sorted by name
 
 	created, updated, accessed time.Time
 }
@@ -82,9 +83,10 @@ func (q *queue) refuseCopy(m *message, reason, description string, now time.Time
 	q.deadLetter(c, reason, description, nil, now)
 }
 
-// forward sends m from the entity from to address (SB-F-19). If that target
-// doesn't exist, it returns false and the caller keeps m. After too many hops,
-// m goes to the transfer dead-letter sub-queue.
+// forward sends a copy of m to the entity at address, on behalf of the queue
+// from (SB-F-19). If that entity doesn't exist, it returns false and the caller
+// keeps m. If m has made too many hops or is refused, the copy goes to from's
+// transfer dead-letter sub-queue.
 func (s *Server) forward(m *message, address string, from *queue, now time.Time) bool {
 	t := s.target(address)
 	if t == nil {
@@ -111,7 +113,7 @@ func (s *Server) forward(m *message, address string, from *queue, now time.Time)
 	return true
 }
 
-// sub returns the subscription of a name.
+// sub returns the topic's subscription with that name, or nil.
 func (t *topic) sub(name string) *queue {
 	return t.s.queues[key(t.path)+"/subscriptions/"+strings.ToLower(name)]
 }

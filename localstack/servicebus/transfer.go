@@ -232,8 +232,8 @@ const mixedBatchText = "Batching brokered messages with distinct SessionId, Part
 	"is not supported for an entity with partitioning and duplicate detection enabled."
 
 // accept implements target. The whole batch is refused if one message lacks a
-// required session (SB-F-23), or if it spans partitions that detect duplicates
-// (SB-F-61).
+// required session (SB-F-23), or if the entity is partitioned, detects
+// duplicates, and the messages have different partition keys (SB-F-61).
 func (q *queue) accept(ms []message, now time.Time) amqp.Error {
 	if q.p.SendDisabled {
 		return errorFor(403)
@@ -255,7 +255,7 @@ func (q *queue) accept(ms []message, now time.Time) amqp.Error {
 	q.accessed = now
 	for i := range ms {
 		if q.duplicate(&ms[i], now) {
-			q.last++ // a duplicate uses up a sequence number, which only scheduling returns (SB-F-07)
+			q.last++ // a duplicate uses up a sequence number, which the client sees only if it scheduled the message (SB-F-07)
 			ms[i].seq = q.last
 			continue
 		}
@@ -272,8 +272,9 @@ func (q *queue) duplicate(m *message, now time.Time) bool {
 	return q.p.DuplicateDetection && m.id != "" && q.history.seenOrRecord(dedupKey(m, q.p.Partitioned), now, q.p.Window)
 }
 
-// publish stores m. If m is due, it instead routes m to a topic's
-// subscriptions, or forwards it if the queue has ForwardTo.
+// publish passes on a message that is due: a topic routes it to its
+// subscriptions, and a queue with ForwardTo forwards it. In all other cases
+// publish stores m in q.
 func (q *queue) publish(m *message, now time.Time) {
 	if q.fanout != nil && !m.due.After(now) {
 		q.last++

@@ -10,7 +10,8 @@ import (
 	"strings"
 )
 
-// scope is the region and account of a request. Each has its own queues and topics.
+// scope is the region and account of a request. Each scope has its own queues
+// and topics.
 type scope struct{ region, account string }
 
 func (c scope) arn(service, name string) string {
@@ -20,7 +21,8 @@ func (c scope) arn(service, name string) string {
 // principal returns the ARN of the caller.
 func (c scope) principal() string { return "arn:" + c.partition() + ":iam::" + c.account + ":root" }
 
-// partitions has the prefixes of the regions outside the partition aws.
+// partitions maps region prefixes to AWS partitions. All other regions are in
+// the partition "aws".
 var partitions = []pair{{"cn-", "aws-cn"}, {"us-gov-", "aws-us-gov"}, {"eusc-", "aws-eusc"},
 	{"us-iso-", "aws-iso"}, {"us-isob-", "aws-iso-b"}, {"eu-isoe-", "aws-iso-e"}, {"us-isof-", "aws-iso-f"}}
 
@@ -33,12 +35,15 @@ func (c scope) partition() string {
 	return "aws"
 }
 
-// of returns the scope of another account in the same region; "" is the caller's.
+// of returns the scope of the given account in c's region. If account is "", it
+// returns c.
 func (c scope) of(account string) scope { return scope{c.region, cmp.Or(account, c.account)} }
 
 func isAccount(s string) bool { return len(s) == 12 && digits(s) }
 
-// caller reads the credential scope of a signature: KEY/DATE/REGION/SERVICE/aws4_request.
+// caller returns the region and account of a request, from the credential scope
+// in its Authorization header: KEY/DATE/REGION/SERVICE/aws4_request. It returns
+// an error if [RequireAccessKey] refuses the request.
 func (s *Server) caller(authorization string) (scope, *apiError) {
 	_, credential, signed := strings.Cut(authorization, "Credential=")
 	parts := append(strings.SplitN(credential, "/", 4), "", "")
@@ -54,9 +59,10 @@ func (s *Server) caller(authorization string) (scope, *apiError) {
 	return c, nil
 }
 
-// Restrict denies every later request whose IAM action is not listed, as a role with
-// these permissions would. An action is a name such as "sqs:SendMessage", which covers
-// its batch form, or a prefix and "*". Restrict("*") allows everything again.
+// Restrict denies every later request whose IAM action is not listed, as a role
+// with these permissions would. An action is a name such as "sqs:SendMessage",
+// which also covers the batch operation, or a prefix followed by "*".
+// Restrict("*") allows everything again.
 //
 // As on AWS, a denied GetQueueUrl looks like a missing queue. STS is never restricted.
 func (s *Server) Restrict(actions ...string) {
@@ -64,7 +70,8 @@ func (s *Server) Restrict(actions ...string) {
 	s.allowed.Store(&actions)
 }
 
-// permit returns the service's denial if [Server.Restrict] excludes the request.
+// permit returns the error that AWS would send if [Server.Restrict] denies the
+// request, and nil otherwise.
 func (s *Server) permit(r *request) *apiError {
 	allowed := s.allowed.Load()
 	if allowed == nil || r.form.Get("Version") == stsVersion {
@@ -96,20 +103,22 @@ func (r *request) neededActions() []string {
 	return actions
 }
 
-// matches compares a value with a pattern of a policy, which may have wildcards.
+// matches reports whether value matches a policy's pattern, which may have
+// wildcards. It ignores case.
 func matches(pattern, value string) bool {
 	ok, _ := path.Match(strings.ToLower(pattern), strings.ToLower(value))
 	return ok
 }
 
-// admits reports whether an SNS topic may send to the queue. Of the queue's policy it
-// evaluates only Allow statements, and of their conditions only aws:SourceArn.
+// admits reports whether the queue's policy lets the SNS topic with that ARN
+// send to it. It evaluates only Allow statements, and only the condition
+// aws:SourceArn.
 func (q *queue) admits(topic string) bool {
 	if strings.HasSuffix(q.kmsKey, "alias/aws/sqs") {
 		return false
 	}
 	var p struct{ Statement any }
-	_ = json.Unmarshal([]byte(q.policy), &p) // no policy admits nothing
+	_ = json.Unmarshal([]byte(q.policy), &p) // without a valid policy there are no statements, so the topic is refused
 	has := func(patterns any, value string) bool {
 		return slices.ContainsFunc(list(patterns), func(p any) bool { return matches(fmt.Sprint(p), value) })
 	}
@@ -127,7 +136,8 @@ func (q *queue) admits(topic string) bool {
 	})
 }
 
-// list returns an element of a policy, which may be one value or several.
+// list returns a policy element as a slice. In JSON the element may be a single
+// value or an array.
 func list(v any) []any {
 	if many, ok := v.([]any); ok {
 		return many

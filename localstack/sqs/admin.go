@@ -7,10 +7,11 @@ import (
 	"time"
 )
 
-// deletedFor is how long the name of a deleted queue can't be used (SQS-F-56).
+// deletedFor is how long a deleted queue's name can't be reused (SQS-F-56).
 const deletedFor = time.Minute
 
-// byARN returns a queue that exists and is past its [CreationDelay], or nil.
+// byARN returns the queue with that ARN. It returns nil if the queue doesn't
+// exist or is still within its [CreationDelay].
 func (s *Server) byARN(arn string) *queue {
 	q := s.queues[arn]
 	if q != nil && s.creationDelay > 0 && s.now() < q.created+int64(s.creationDelay) {
@@ -19,8 +20,8 @@ func (s *Server) byARN(arn string) *queue {
 	return q
 }
 
-// byURL returns the queue of a request. It ignores the URL's host, because clients may
-// reach the emulator by another host than the one that created the queue.
+// byURL returns the queue that the request's QueueUrl names. It ignores the
+// URL's host, because clients may reach the emulator under several host names.
 func (s *Server) byURL(r *request) (*queue, *apiError) {
 	if r.queueURL == "" {
 		return nil, missing("QueueUrl")
@@ -35,8 +36,8 @@ func (s *Server) byURL(r *request) (*queue, *apiError) {
 
 func nameOf(url string) string { return url[strings.LastIndexByte(url, '/')+1:] }
 
-// createQueue makes a queue, or finds the one that has the same attributes
-// (SQS-F-58).
+// createQueue creates a queue. If the queue already exists with the same
+// attributes, it returns that queue (SQS-F-58).
 func (s *Server) createQueue(r *request) (*queue, *apiError) {
 	name := r.queueName
 	if name == "" {
@@ -99,8 +100,8 @@ func queueName(s string) bool {
 	return s != ""
 }
 
-// differs names the attribute by which a request to create q asks for another
-// queue than there is.
+// differs returns the name of the first attribute in attrs whose value differs
+// from q's, or "" if all match.
 func (s *Server) differs(q *queue, attrs []pair) string {
 	have := map[string]string{}
 	q.readable(func(name, value string) { have[name] = value })
@@ -144,7 +145,8 @@ func (s *Server) deleteQueue(q *queue) {
 	s.deleted[q.arn] = now + int64(deletedFor)
 }
 
-// purge empties the queue, once in a minute (SQS-F-10).
+// purge deletes all of the queue's messages. It fails if the queue was purged
+// in the last minute (SQS-F-10).
 func (s *Server) purge(q *queue) *apiError {
 	now := s.now()
 	if q.purged != 0 && now < q.purged+int64(time.Minute) {
@@ -171,7 +173,7 @@ func (s *Server) setAttributes(q *queue, attrs []pair) *apiError {
 	return nil
 }
 
-// attributeNames are those that may be asked for.
+// attributeNames lists the names that GetQueueAttributes accepts.
 var attributeNames = []string{
 	"All", "Policy", "VisibilityTimeout", "MaximumMessageSize", "MessageRetentionPeriod", "ApproximateNumberOfMessages",
 	"ApproximateNumberOfMessagesNotVisible", "CreatedTimestamp", "LastModifiedTimestamp", "QueueArn",
@@ -197,8 +199,9 @@ func (s *Server) getAttributes(q *queue, names []string) ([]pair, *apiError) {
 	return out, nil
 }
 
-// page cuts a list of names into pages (SQS-F-71). A token names the last one of
-// the page before.
+// page sorts names and returns the page that the request selects, with the
+// token for the next page (SQS-F-71). A token encodes the last name of the
+// previous page.
 func page(names []string, r *request) (cut []string, next string, err *apiError) {
 	slices.Sort(names)
 	limit := maxListed

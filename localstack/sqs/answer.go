@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// answer is a JSON object as it is being written.
+// answer builds a JSON object by appending to a buffer. Each method returns the
+// updated value.
 type answer struct {
 	b     []byte
 	empty bool
@@ -18,7 +19,7 @@ func object(b []byte) answer { return answer{append(b, '{'), true} }
 
 func (o answer) end() []byte { return append(o.b, '}') }
 
-// key writes a key, which needs no escapes.
+// key writes a key and its colon. The key must not need escaping.
 func (o answer) key(k string) answer {
 	if !o.empty {
 		o.b = append(o.b, ',')
@@ -28,7 +29,7 @@ func (o answer) key(k string) answer {
 	return o
 }
 
-// plain writes a value that needs no escapes.
+// plain writes a string member whose value needs no escaping.
 func (o answer) plain(k, v string) answer {
 	o = o.key(k)
 	o.b = appendPlain(o.b, v)
@@ -41,7 +42,7 @@ func (o answer) str(k, v string) answer {
 	return o
 }
 
-// opt is str for a value that may be missing.
+// opt writes a string member, unless its value is empty.
 func (o answer) opt(k, v string) answer {
 	if v == "" {
 		return o
@@ -55,7 +56,8 @@ func (o answer) num(k string, n int) answer {
 	return o
 }
 
-// pairs writes a map of strings, if there is something in it.
+// pairs writes a member whose value is a map of strings, unless the map is
+// empty.
 func (o answer) pairs(k string, ps []pair) answer {
 	if len(ps) == 0 {
 		return o
@@ -96,8 +98,8 @@ func sortedPairs(m map[string]string) []pair {
 	return ps
 }
 
-// appendSequence writes a sequence number: 20 digits, rising with gaps, more than
-// 64 bits can hold (SQS-F-12).
+// appendSequence appends seq in the form of an SQS sequence number. Those have
+// 20 digits, increase with gaps, and don't fit in 64 bits (SQS-F-12).
 func appendSequence(b []byte, seq uint64) []byte {
 	const step = 256
 	b = append(b, "188"...)
@@ -110,7 +112,8 @@ func appendSequence(b []byte, seq uint64) []byte {
 	return append(b, d[:]...)
 }
 
-// sent writes what the sender of a message is told.
+// sent writes the members that describe a sent message: its ID, its checksums
+// and, on a FIFO queue, its sequence number.
 func (o answer) sent(q *queue, m sent) answer {
 	o = o.plain("MessageId", m.id).plain("MD5OfMessageBody", m.md5)
 	if m.attrsMD5 != "" {
@@ -126,8 +129,8 @@ func (o answer) sent(q *queue, m sent) answer {
 	return o
 }
 
-// results is the answer to a batch: those that succeeded, then those that failed
-// (SQS-F-14).
+// results builds the response to a batch request. It lists the successful
+// entries first, then the failed ones (SQS-F-14).
 type results struct {
 	b         []byte
 	object    answer
@@ -177,7 +180,8 @@ func appendError(b []byte, e *apiError) []byte {
 	return object(b).plain("__type", e.shape).str("message", e.msg).end()
 }
 
-// append writes a message as a receiver gets it.
+// append appends the message's JSON for a ReceiveMessage response, with the
+// requested system and message attributes.
 func (h *handed) append(b []byte, q *queue, system, attrs wanted) []byte {
 	m := h.m
 	o := object(b).plain("MessageId", m.id).key("ReceiptHandle")
@@ -198,7 +202,7 @@ func (h *handed) append(b []byte, q *queue, system, attrs wanted) []byte {
 	return o.end()
 }
 
-// senderID stands for the user who sent a message.
+// senderID is the SenderId attribute of every message.
 const senderID = "AIDAONCELINEEMULATOR0"
 
 func (h *handed) system(o answer, q *queue, w wanted) answer {
@@ -230,7 +234,7 @@ func (h *handed) system(o answer, q *queue, w wanted) answer {
 	str("AWSTraceHeader", m.trace)
 	str("DeadLetterQueueSourceArn", m.source)
 	if a.empty {
-		o.b = o.b[:was] // nothing of what was asked for is there
+		o.b = o.b[:was] // the message has none of the requested attributes, so remove the key again
 		o.empty = false
 		return o
 	}
@@ -238,8 +242,8 @@ func (h *handed) system(o answer, q *queue, w wanted) answer {
 	return o
 }
 
-// attributes writes the attributes that were asked for, and the checksum of these
-// (SQS-F-64).
+// attributes writes the requested message attributes, and a checksum that
+// covers only those attributes (SQS-F-64).
 func (m *message) attributes(o answer, w wanted) answer {
 	some := m.attrs
 	sum := m.attrsMD5

@@ -4,7 +4,7 @@ import "strconv"
 
 func itoa(n int) string { return strconv.Itoa(n) }
 
-// apply carries a request out and appends its answer to b.
+// apply executes a request and appends the response body to b.
 func (s *Server) apply(c *call, r *request, h host, b []byte) ([]byte, *apiError) {
 	if r.form != nil {
 		return s.applyQuery(c, r, b)
@@ -20,7 +20,7 @@ func (s *Server) apply(c *call, r *request, h host, b []byte) ([]byte, *apiError
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !c.alive() {
-		return b, nil // Restart ended it before it was applied
+		return b, nil // the connection was closed, for example by Restart, so don't apply the request
 	}
 	r.done = 1
 	switch r.op {
@@ -68,7 +68,7 @@ func (s *Server) apply(c *call, r *request, h host, b []byte) ([]byte, *apiError
 	return s.applyQueue(q, r, h, b)
 }
 
-// applyQueue is the operations on a queue that need no message.
+// applyQueue executes an administrative operation on an existing queue.
 func (s *Server) applyQueue(q *queue, r *request, h host, b []byte) ([]byte, *apiError) {
 	var err *apiError
 	switch r.op {
@@ -188,7 +188,8 @@ func (s *Server) applySend(c *call, r *request, b []byte) ([]byte, *apiError) {
 	return res.end(), nil
 }
 
-// checkBatch refuses a batch as a whole (SQS-F-67).
+// checkBatch returns an error for the whole batch if it is empty, has too many
+// entries, or has an invalid or repeated entry ID (SQS-F-67).
 func (r *request) checkBatch() *apiError {
 	switch {
 	case r.nentries == 0:
@@ -210,8 +211,9 @@ func (r *request) checkBatch() *apiError {
 	return nil
 }
 
-// checkSendBatch refuses a batch as a whole for what its entries lack (SQS-F-52)
-// or for its size, which counts against the service's limit, not the queue's
+// checkSendBatch returns an error for the whole batch if an entry for a FIFO
+// queue lacks a group or dedup ID (SQS-F-52), or if the batch is too large. The
+// size limit is the service's 1 MiB, not the queue's MaximumMessageSize
 // (SQS-F-15).
 func (q *queue) checkSendBatch(r *request) *apiError {
 	total := 0
@@ -232,7 +234,8 @@ func (q *queue) checkSendBatch(r *request) *apiError {
 	return nil
 }
 
-// applySettle deletes messages or changes when they show, one or a batch.
+// applySettle executes DeleteMessage, ChangeMessageVisibility and their batch
+// forms.
 func (s *Server) applySettle(c *call, r *request, b []byte) ([]byte, *apiError) {
 	deletes := r.op == "DeleteMessage" || r.op == "DeleteMessageBatch"
 	batched := r.op == "DeleteMessageBatch" || r.op == "ChangeMessageVisibilityBatch"
@@ -283,7 +286,8 @@ func (s *Server) applySettle(c *call, r *request, b []byte) ([]byte, *apiError) 
 	return res.end(), nil
 }
 
-// applyReceive hands messages out. They are printed without the lock.
+// applyReceive executes ReceiveMessage. It encodes the messages after it has
+// released the lock.
 func (s *Server) applyReceive(c *call, r *request, b []byte) ([]byte, *apiError) {
 	got, q, err := s.lockedReceive(c, r)
 	if err != nil {
@@ -291,7 +295,7 @@ func (s *Server) applyReceive(c *call, r *request, b []byte) ([]byte, *apiError)
 	}
 	r.done = len(got)
 	if len(got) == 0 {
-		return object(b).end(), nil // no key for no messages (SQS-F-63)
+		return object(b).end(), nil // SQS omits the key Messages if there are none (SQS-F-63)
 	}
 	system := wants(r.systemNames, "All")
 	if more := wants(r.names, "All"); more.all || len(more.names) > 0 {

@@ -6,13 +6,16 @@ import (
 	"time"
 )
 
-// window is how long a FIFO queue remembers a deduplication ID (SQS-F-02), and how
-// long a receive attempt can be asked for again (SQS-F-27).
+// window is how long a FIFO queue remembers a deduplication ID (SQS-F-02). It
+// is also how long a receive can be retried with the same
+// ReceiveRequestAttemptId (SQS-F-27).
 const window = 5 * time.Minute
 
-// dedupKey stands for what makes a message a duplicate: the ID, in its group where
-// the scope is the group (SQS-F-05, SQS-F-06). It is a hash, so that what is
-// remembered for minutes keeps no text alive and gives the collector no work.
+// dedupKey identifies the duplicates of a message. It is a hash of the
+// deduplication ID and, if the deduplication scope is messageGroup, of the
+// group (SQS-F-05, SQS-F-06). Unlike a string, a hash doesn't keep the
+// message's text in memory, and has no pointer for the garbage collector to
+// scan.
 type dedupKey [sha256.Size]byte
 
 func keyOf(m *message, scoped bool) dedupKey {
@@ -26,23 +29,25 @@ func keyOf(m *message, scoped bool) dedupKey {
 	return sha256.Sum256(k)
 }
 
-// known is what is remembered of the message that came first. It outlives the
-// message (SQS-F-04).
+// known is the record of the first message with a dedup key. It is kept even
+// after that message is deleted (SQS-F-04).
 type known struct {
 	id    [36]byte
 	seq   uint64
 	until int64
 }
 
-// dedupMemory is the remembered IDs. As each stays for the same time, from its
-// first message on (SQS-F-02), they are forgotten in the order in which they came.
+// dedupMemory holds the dedup keys that are still within the window. The window
+// of each key starts at its first message (SQS-F-02), so keys expire in the
+// order in which they were added.
 type dedupMemory struct {
 	known map[dedupKey]known
 	order []dedupKey
 	head  int
 }
 
-// find says whether the ID was seen within the window.
+// find removes the expired keys, and then returns the record for k, if there is
+// one.
 func (d *dedupMemory) find(k dedupKey, now int64) (known, bool) {
 	for d.head < len(d.order) {
 		first := d.order[d.head]
@@ -59,7 +64,8 @@ func (d *dedupMemory) find(k dedupKey, now int64) (known, bool) {
 	return f, ok
 }
 
-// remember notes an ID that find didn't know.
+// remember records m as the first message with key k. The key must not be
+// present already.
 func (d *dedupMemory) remember(k dedupKey, m *message, now int64) {
 	if d.known == nil {
 		d.known = map[dedupKey]known{}
@@ -70,15 +76,16 @@ func (d *dedupMemory) remember(k dedupKey, m *message, now int64) {
 	d.order = append(d.order, k)
 }
 
-// attempt is what a receive with a ReceiveRequestAttemptId handed out. It holds no
-// message: those that are settled shall not stay in memory for it.
+// attempt records the messages that a receive with a ReceiveRequestAttemptId
+// returned. It has no pointers to them, so that deleted messages can be freed.
 type attempt struct {
 	gave  []given
 	until int64
 }
 
-// given is a message as an attempt gave it out: which, by which of its receives,
-// until when it was hidden by that, and when its handle says that the lease ends.
+// given describes one message of an attempt. uid identifies the message, and
+// receive is its receive count at the time. hides is when its lease ends now,
+// and ends is the end of the lease that its receipt handle encodes.
 type given struct {
 	uid     uint64
 	receive uint32
@@ -86,10 +93,10 @@ type given struct {
 	ends    int64
 }
 
-// attemptMemory is the attempts of the last minutes.
+// attemptMemory holds the recent receive attempts, by ReceiveRequestAttemptId.
 type attemptMemory struct {
 	known map[string]*attempt
-	sweep int // how many there may be before the old ones are looked for
+	sweep int // the size of known at which expired attempts are next removed
 }
 
 func (a *attemptMemory) find(id string, now int64) *attempt {
@@ -116,10 +123,12 @@ func (a *attemptMemory) remember(id string, t *attempt, now int64) {
 	a.known[strings.Clone(id)] = t
 }
 
-// tombstones hold when the handles of deleted messages end whose visibility was
-// changed. Of all others the handle itself tells (SQS-F-26).
+// tombstones records when the leases of deleted FIFO messages would have ended.
+// A repeated delete needs that time (SQS-F-26). Only messages whose visibility
+// was changed have an entry, because a receipt handle encodes the original end
+// of its lease.
 type tombstones struct {
-	ends  map[uint64]int64 // by uid
+	ends  map[uint64]int64 // keyed by the message's uid
 	sweep int
 }
 
@@ -129,7 +138,8 @@ func (t *tombstones) add(m *message, now int64) {
 	}
 	if len(t.ends) >= max(t.sweep, 1024) {
 		for uid, at := range t.ends {
-			// Twelve hours on, the handle says so itself.
+			// After the longest possible lease, the time in the handle has
+			// passed too, so the entry is no longer needed.
 			if at+int64(maxLease) <= now {
 				delete(t.ends, uid)
 			}

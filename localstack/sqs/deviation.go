@@ -6,7 +6,8 @@ func (q *queue) deviates(d fault.Deviation, m *message) bool {
 	return q.server.faults.Deviates(d, fault.Site{Entity: q.name, Message: m.id, Ordered: q.fifo})
 }
 
-// mayReorder offers to swap the next two new messages of a standard queue (SQS-F-38).
+// mayReorder swaps the next two new messages of a standard queue, if the
+// deviator selects [fault.Reorder] (SQS-F-38).
 func (q *queue) mayReorder() {
 	if q.fresh.top() == nil {
 		return
@@ -16,9 +17,10 @@ func (q *queue) mayReorder() {
 	}
 }
 
-// mayDuplicate offers to keep a copy of a message that was just deleted after its first
-// receive, as a replica that missed the delete does (SQS-F-25). Repeating the delete
-// doesn't remove the copy.
+// mayDuplicate requeues a copy of a message that was just deleted after its
+// first receive, if the deviator selects [fault.Duplicate]. This emulates a
+// replica that missed the delete (SQS-F-25). Repeating the delete doesn't
+// remove the copy.
 func (q *queue) mayDuplicate(m *message, now int64) {
 	if m.count == 1 && q.deviates(fault.Duplicate, m) {
 		replica := *m
@@ -27,9 +29,11 @@ func (q *queue) mayDuplicate(m *message, now int64) {
 	}
 }
 
-// expiresEarly offers to end the first lease of a FIFO message whose delete has arrived.
-// It leaves out a message that would be dead-lettered, and one whose successor is in
-// flight, because a real expiry would end that lease too.
+// expiresEarly ends the first lease of a FIFO message just as its delete
+// arrives, if the deviator selects [fault.ExpireLease]. It reports whether it
+// did. It skips a message that would then be dead-lettered. It also skips a
+// message whose successor is in flight, because a real expiry would end that
+// lease too.
 func (q *queue) expiresEarly(m *message, now int64) bool {
 	if m.count > 1 || q.maxReceives == 1 || m.gnext != nil && m.gnext.state == inFlight || !q.deviates(fault.ExpireLease, m) {
 		return false

@@ -15,8 +15,10 @@
 // a test can advance. The emulator also runs inside testing/synctest. [Server.Faults]
 // injects faults, and [Server.Restrict] denies operations.
 //
-// The emulator throttles only with [Quotas]. It does not verify signatures or encrypt. Its
-// STS issues temporary credentials, which expire. Its standard queues
-// reorder or duplicate messages (SQS-F-25) only for a [fault.Deviator]. Its counts are exact.
-// docs/reference/brokers/sqs.md lists the SNS operations, faults and error codes.
+// The emulator throttles only with [Quotas]. It does not verify signatures or
+// encrypt. Its STS issues temporary credentials, which expire. Its standard
+// queues reorder or duplicate messages (SQS-F-25) only if a [fault.Deviator]
+// selects that. Its message counts are exact, not approximate.
+// docs/reference/brokers/sqs.md lists the SNS operations, faults and error
+// codes.
 package sqs

@@ -8,7 +8,8 @@ import (
 	"github.com/onceline/onceline/localstack/entity"
 )
 
-// home is the scope of a request without a signature.
+// home returns the server's own region and account, which also apply to
+// unsigned requests.
 func (s *Server) home() scope { return scope{cmp.Or(s.region, "us-east-1"), s.account} }
 
 // QueueARN returns the ARN of a queue in the server's own region and account.
@@ -49,8 +50,8 @@ func (s *Server) query(action string, form url.Values, attributes map[string]str
 	return nil
 }
 
-// Entities lists the queues and SNS topics. Those of another region or account than the
-// server's own are named by their ARNs.
+// Entities lists the queues and SNS topics. An entity outside the server's own
+// region and account is listed under its ARN.
 func (s *Server) Entities() []entity.Info {
 	s.mu.Lock()
 	defer s.mu.Unlock()

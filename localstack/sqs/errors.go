@@ -8,24 +8,25 @@ import (
 	"github.com/onceline/onceline/localstack/fault"
 )
 
-// apiError is an answer that refuses a request. On the wire it has two names: the
-// shape of the JSON protocol in the body, and the older code of the query protocol
-// in a header, which SDKs report as the error's code (SQS-F-55).
+// apiError is an error response. It carries two names for the error (SQS-F-55).
+// The body has the JSON protocol's shape name. A header has the older query
+// protocol's code, which the SDKs report as the error code.
 type apiError struct {
-	status int    // HTTP
-	shape  string // what __type says, with its namespace
-	code   string // what x-amzn-query-error says
+	status int    // the HTTP status
+	shape  string // the body's __type, including its namespace
+	code   string // the code in the header x-amzn-query-error
 	msg    string
 }
 
 func (e *apiError) Error() string { return e.code + ": " + e.msg }
 
-// sender says whose fault it is, as the wire wants to know.
+// sender reports whether the client caused the error. Responses carry this as
+// SenderFault, or as Sender or Receiver.
 func (e *apiError) sender() bool { return e.status < http.StatusInternalServerError }
 
 const (
-	modelled = "com.amazonaws.sqs#"        // shapes that the API's model names
-	coral    = "com.amazon.coral.service#" // shapes common to the vendor's services
+	modelled = "com.amazonaws.sqs#"        // prefix of the error shapes that the SQS API defines
+	coral    = "com.amazon.coral.service#" // prefix of the error shapes that all AWS services share
 	legacy   = "AWS.SimpleQueueService."   // prefix of most codes of the query protocol
 	wrongFor = "The request include parameter that is not valid for this queue type."
 )
@@ -34,12 +35,14 @@ func failure(status int, shape, code, format string, args ...any) *apiError {
 	return &apiError{status, shape, code, fmt.Sprintf(format, args...)}
 }
 
-// invalid is the vendor's answer to most that is wrong (SQS-F-55).
+// invalid returns InvalidParameterValue, which SQS uses for most invalid
+// requests (SQS-F-55).
 func invalid(format string, args ...any) *apiError {
 	return failure(http.StatusBadRequest, coral+"InvalidParameterValueException", "InvalidParameterValue", format, args...)
 }
 
-// invalidValue names the value, the parameter and the reason.
+// invalidValue returns an InvalidParameterValue error that names the value, the
+// parameter and the reason.
 func invalidValue(value, parameter, reason string) *apiError {
 	return invalid("Value %s for parameter %s is invalid. Reason: %s", value, parameter, reason)
 }
@@ -87,17 +90,16 @@ func badContents() *apiError {
 	return failure(http.StatusBadRequest, modelled+"InvalidMessageContents", "InvalidMessageContents", "Invalid characters found. Valid unicode characters are #x9 | #xA | #xD | #x20 to #xD7FF | #xE000 to #xFFFD | #x10000 to #x10FFFF")
 }
 
-// batchError is one of the refusals of a whole batch, whose codes all have the
-// prefix (SQS-F-67).
+// batchError returns an error that refuses a whole batch. The query code of
+// such an error is its shape name with the legacy prefix (SQS-F-67).
 func batchError(shape, format string, args ...any) *apiError {
 	return failure(http.StatusBadRequest, modelled+shape, legacy+shape, format, args...)
 }
 
-// faultCodes are the statuses that [injected] takes for the portable errors.
+// faultCodes maps each [fault.Reason] to the HTTP status to pass to [injected].
 var faultCodes = fault.Codes{Throttled: http.StatusForbidden, Denied: http.StatusUnauthorized, Unavailable: http.StatusServiceUnavailable}
 
-// injected is the answer of a fault: the error of the vendor that goes with an
-// HTTP status. The doc comment of the package lists them.
+// injected returns the SQS error that a fault with this HTTP status injects.
 func injected(status int) *apiError {
 	const msg = "This error was injected by the emulator."
 	switch status {

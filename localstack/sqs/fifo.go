@@ -2,19 +2,20 @@ package sqs
 
 import "strings"
 
-// group is a message group of a FIFO queue: its messages in order. The first that
-// can't be received blocks all behind it, so that no order is lost; those before
-// it may be received though it is in flight (SQS-F-28, SQS-F-50).
+// group is a message group of a FIFO queue, with its messages in order. A
+// message that is in flight or delayed blocks all later messages of its group.
+// It doesn't block the earlier ones (SQS-F-28, SQS-F-50).
 type group struct {
 	name       string
 	head, tail *message
-	prev, next *group // among the groups that have something to receive
+	prev, next *group // links in the queue's groupList
 	listed     bool
-	busy       bool // a receive goes through it, and reviews it afterwards
+	busy       bool // a receive is taking messages from the group, and calls updateGroup when it is done
 }
 
-// groupList is the groups that have something to receive, in the order in which
-// they came to have it: a group that was received from goes to the end (SQS-F-51).
+// groupList is a linked list of the groups that have a receivable message, in
+// the order in which they became receivable. After a receive, a group moves to
+// the end (SQS-F-51).
 type groupList struct{ first, last *group }
 
 func (l *groupList) push(g *group) {
@@ -46,7 +47,7 @@ func (l *groupList) remove(g *group) {
 func (q *queue) enlist(m *message) {
 	g := q.groups[m.group]
 	if g == nil {
-		g = &group{name: strings.Clone(m.group)} // it may outlive the message
+		g = &group{name: strings.Clone(m.group)} // clone the name, because the group may outlive the message's text
 		q.groups[g.name] = g
 	}
 	m.inGroup = g
@@ -62,8 +63,9 @@ func (q *queue) enlist(m *message) {
 	}
 }
 
-// delist takes a message out of its group, which may unblock the next one there,
-// or in the whole queue the first that was beyond the horizon.
+// delist removes a message from its group, which may unblock the group's next
+// message. It also moves the queue's horizon on, which may make one more
+// message receivable.
 func (q *queue) delist(m *message) {
 	g := m.inGroup
 	if m.gprev == nil {
@@ -88,8 +90,8 @@ func (q *queue) delist(m *message) {
 	q.review(g)
 }
 
-// review lists a group when its first message may be received, and forgets one
-// that is empty.
+// review adds g to the list of ready groups if its first message is receivable,
+// and removes it otherwise. It deletes an empty group.
 func (q *queue) review(g *group) {
 	switch h := g.head; {
 	case g.busy:
@@ -107,7 +109,8 @@ func (q *queue) review(g *group) {
 	}
 }
 
-// inSight says whether a receive looks as far as m (SQS-F-32).
+// inSight reports whether m is among the oldest messages of the queue, which
+// are the only ones that a receive considers. See [BacklogLimit] (SQS-F-32).
 func (q *queue) inSight(m *message) bool {
 	return q.horizon != nil && m.uid <= q.horizon.uid
 }

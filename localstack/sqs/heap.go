@@ -1,7 +1,7 @@
 package sqs
 
-// messageHeap is a binary heap of messages that knows where each of them is.
-// A message is in one at a time.
+// messageHeap is a binary heap of messages. Each message stores its own index,
+// so it can be in only one heap at a time.
 type messageHeap struct {
 	items  []*message
 	before func(a, b *message) bool
@@ -39,7 +39,7 @@ func (h *messageHeap) remove(m *message) {
 	}
 }
 
-// fix finds m its place again after its order changed.
+// fix restores the heap's order after m's sort key has changed.
 func (h *messageHeap) fix(m *message) {
 	h.up(int(m.heapIndex))
 	h.down(int(m.heapIndex))

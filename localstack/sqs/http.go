@@ -14,7 +14,7 @@ import (
 	"github.com/onceline/onceline/localstack/fault"
 )
 
-// operations maps the protocol's operations to the class of faults that match them.
+// operations maps each SQS operation to its class for faults.
 var operations = map[string]fault.Op{
 	"SendMessage":                  fault.Publish,
 	"SendMessageBatch":             fault.Publish,
@@ -133,13 +133,15 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 var jsonType = []string{"application/x-amz-json-1.0"}
 
-// verdict is the effect of a fault on a request.
+// verdict tells ServeHTTP what an injected fault does to the response and the
+// connection.
 type verdict struct {
 	lost bool // no response is sent
-	cut  bool // the connection ends at once
+	cut  bool // the connection is closed
 }
 
-// strike applies the request, and injects a fault that matches it.
+// strike calls apply to execute the request. If a fault matches the request,
+// strike injects it, and may skip or delay the call.
 func (s *Server) strike(c *call, in *request, apply func() *apiError) (verdict, *apiError) {
 	size := in.batchSize()
 	i, entry := s.faults.StrikeBatch(in.class().Ops(), in.op, in.concerns, max(size, 1))
@@ -181,7 +183,8 @@ func (s *Server) strike(c *call, in *request, apply func() *apiError) (verdict, 
 	return verdict{}, apply()
 }
 
-// handout injects a fault that drops a response with messages, if one matches.
+// handout checks whether a fault drops the response of a ReceiveMessage that
+// returned messages.
 func (s *Server) handout(in *request, err *apiError) verdict {
 	if in.op != "ReceiveMessage" || err != nil || in.done == 0 {
 		return verdict{}
@@ -194,13 +197,14 @@ func (s *Server) handout(in *request, err *apiError) verdict {
 	return verdict{lost: true, cut: i.Fault().Cut}
 }
 
-// concerns reports whether the request names the queue.
+// concerns reports whether the request names the given queue or topic.
 func (r *request) concerns(name string) bool {
 	arn := func(t text) bool { return t.s[strings.LastIndexByte(t.s, ':')+1:] == name }
 	return nameOf(r.queueURL) == name || r.queueName == name || arn(r.source) || arn(r.destination)
 }
 
-// hold waits until the client has gone or the connections end.
+// hold blocks until the client disconnects, or Restart or Close ends the
+// connection.
 func (c *call) hold() {
 	select {
 	case <-c.gone():
@@ -232,7 +236,8 @@ func abort(w http.ResponseWriter, r *http.Request) {
 	http.Error(w, "the connection was cut", http.StatusServiceUnavailable)
 }
 
-// decode reads the request.
+// decode reads the HTTP request into in, and checks its credentials and
+// permissions.
 func (s *Server) decode(w http.ResponseWriter, r *http.Request, in *request) *apiError {
 	var src string
 	if r.Body != nil {

@@ -10,15 +10,15 @@ import (
 // maxDepth bounds how deep values may nest. The protocol itself needs five.
 const maxDepth = 32
 
-// scanner reads one JSON text, value by value, into what the caller asks for.
-// It is strict (RFC 8259, valid UTF-8, no lone surrogates) and remembers its
-// first failure, after which every method returns zero values. It exists because
-// decoding by reflection would cost more than all else that a batch does.
+// scanner is a streaming JSON decoder: the caller reads one value at a time. It
+// is strict (RFC 8259, valid UTF-8, no lone surrogates). It keeps its first
+// error, after which every method returns zero values. It replaces
+// encoding/json, whose reflection would be most of the cost of a batch request.
 type scanner struct {
 	src   string
 	pos   int
 	depth int
-	first bool   // nothing was read yet of the object or array just entered
+	first bool   // no member of the current object or array has been read yet
 	key   string // set by next
 	fail  *apiError
 }
@@ -29,11 +29,11 @@ func (s *scanner) bad(why string) {
 	}
 }
 
-// text is a string value and what is known of it.
+// text is a decoded JSON string, with properties that the scanner noticed.
 type text struct {
 	s       string
-	set     bool // it was there, and not null
-	escaped bool // the source held escapes: printing it may need them too
+	set     bool // the value was present and not null
+	escaped bool // the source had escapes, so encoding the string may need them too
 	ascii   bool
 }
 
@@ -48,7 +48,8 @@ func (s *scanner) space() {
 	}
 }
 
-// peek returns the first byte of the next value, 0 at the end.
+// peek returns the first byte of the next value. It returns 0 at the end of the
+// input or after an error.
 func (s *scanner) peek() byte {
 	if s.fail != nil {
 		return 0
@@ -61,7 +62,7 @@ func (s *scanner) peek() byte {
 	return s.src[s.pos]
 }
 
-// null consumes a null.
+// null consumes the next value if it is null, and reports whether it did.
 func (s *scanner) null() bool {
 	if s.peek() == 'n' {
 		return s.word("null")
@@ -78,8 +79,9 @@ func (s *scanner) word(w string) bool {
 	return true
 }
 
-// enter opens an object or array. It is false for a null and for anything else,
-// which is a failure.
+// enter consumes the opening bracket of an object or array. It returns false if
+// the value is null, and false with an error recorded if the value has another
+// type.
 func (s *scanner) enter(open byte) bool {
 	switch c := s.peek(); {
 	case c == open:
@@ -98,8 +100,8 @@ func (s *scanner) enter(open byte) bool {
 	return false
 }
 
-// more is true when the array or object that was entered goes on, and consumes
-// its end when not.
+// more reports whether the current array or object has another member. If not,
+// it consumes the closing bracket end.
 func (s *scanner) more(end byte) bool {
 	c := s.peek()
 	switch {
@@ -121,7 +123,8 @@ func (s *scanner) more(end byte) bool {
 	return true
 }
 
-// next reads the next key of the object into s.key; false at its end.
+// next reads the object's next key into s.key. It returns false at the end of
+// the object.
 func (s *scanner) next() bool {
 	if !s.more('}') {
 		return false
@@ -140,7 +143,7 @@ func (s *scanner) next() bool {
 	return s.fail == nil
 }
 
-// text reads a string, or a null as one that is not set.
+// text reads a string. For a null it returns a text whose set field is false.
 func (s *scanner) text() text {
 	switch s.peek() {
 	case '"':
@@ -158,7 +161,7 @@ func (s *scanner) text() text {
 	return text{}
 }
 
-// integer is a number value, if there was one.
+// integer is an optional JSON integer.
 type integer struct {
 	n   int
 	set bool
@@ -175,7 +178,7 @@ func (s *scanner) integer() integer {
 	case c == 0:
 		return integer{}
 	}
-	n, err := strconv.ParseInt(s.number(), 10, 32) // the model's integers have 32 bits
+	n, err := strconv.ParseInt(s.number(), 10, 32) // the SQS API's integers have 32 bits
 	if err != nil {
 		s.bad("the value is not an Integer")
 		return integer{}
@@ -183,7 +186,7 @@ func (s *scanner) integer() integer {
 	return integer{int(n), true}
 }
 
-// number consumes a number by RFC 8259 and returns it as it is written.
+// number consumes a number as RFC 8259 defines it, and returns its source text.
 func (s *scanner) number() string {
 	from := s.pos
 	digits := func() int {
@@ -217,7 +220,7 @@ func (s *scanner) number() string {
 	return s.src[from:s.pos]
 }
 
-// skip passes over any value.
+// skip consumes the next value, whatever its type.
 func (s *scanner) skip() {
 	switch s.peek() {
 	case 0:
@@ -242,8 +245,8 @@ func (s *scanner) skip() {
 	}
 }
 
-// quoted reads a string at its opening quote. One without escapes is a piece of
-// the source and costs a look at each byte, eight at a time.
+// quoted reads a string, starting at its opening quote. If the string has no
+// escapes, the result is a substring of the source and nothing is copied.
 func (s *scanner) quoted() text {
 	s.pos++
 	rest := s.src[s.pos:]
@@ -265,7 +268,8 @@ func (s *scanner) quoted() text {
 	return text{s: piece, set: true, ascii: ascii}
 }
 
-// look says whether s holds control characters, and whether it is all ASCII.
+// look reports whether s contains control characters, and whether it is all
+// ASCII. It checks eight bytes at a time.
 func look(s string) (control, ascii bool) {
 	const high, low = 0x8080808080808080, 0x2020202020202020
 	var seen, under uint64
@@ -273,7 +277,7 @@ func look(s string) (control, ascii bool) {
 		x := uint64(s[0]) | uint64(s[1])<<8 | uint64(s[2])<<16 | uint64(s[3])<<24 |
 			uint64(s[4])<<32 | uint64(s[5])<<40 | uint64(s[6])<<48 | uint64(s[7])<<56
 		seen |= x
-		under |= (x - low) &^ x // exact: only a byte below the space borrows
+		under |= (x - low) &^ x // sets a high bit if and only if some byte is below 0x20
 		s = s[8:]
 	}
 	ascii = seen&high == 0
@@ -346,7 +350,7 @@ func (s *scanner) escape(b *strings.Builder) bool {
 	return true
 }
 
-// unit reads \uXXXX.
+// unit reads one UTF-16 code unit of the form \uXXXX.
 func (s *scanner) unit() (rune, bool) {
 	if len(s.src)-s.pos < 6 || s.src[s.pos] != '\\' || s.src[s.pos+1] != 'u' {
 		return 0, false

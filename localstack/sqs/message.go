@@ -10,52 +10,53 @@ import (
 	"strings"
 )
 
-// state is where a message of a queue is. A message is in one heap at most, which
-// follows from its state.
+// state is the state of a message in its queue. It determines which heap, if
+// any, holds the message.
 type state uint8
 
 const (
-	ready    state = iota // may be received; in a FIFO queue when those before it in its group may too
+	ready    state = iota // receivable, unless an earlier message of its FIFO group blocks it
 	inFlight              // received, and hidden until visibleAt
 	delayed               // sent, and hidden until visibleAt
 	gone                  // deleted, moved, purged or past its retention
 )
 
-// message is a stored message. Its text doesn't change after the send, so it may
-// be read without the server's lock; all else is guarded by it. Times are
-// nanoseconds of the Unix epoch by the server's clock.
+// message is a stored message. Its text doesn't change after the send, so it
+// may be read without the server's lock. The lock guards all other fields.
+// Times are Unix nanoseconds on the server's clock.
 type message struct {
-	uid   uint64 // rises with the order of arrival in the queue
-	text  string // backs all strings below, so that a message costs one of them
+	uid   uint64 // increases in order of arrival in the queue
+	text  string // backing storage for the strings below, so that they need only one allocation
 	id    string
 	body  string
-	md5   string // of the body
+	md5   string // the body's checksum
 	group string
 	dedup string
 	trace string // system attribute AWSTraceHeader
 	attrs []attribute
-	// attrsMD5 is the checksum of all attributes, "" without.
+	// attrsMD5 is the checksum of all attributes, or "" if there are none.
 	attrsMD5 string
 	escaped  bool   // the body needs escapes in JSON
 	source   string // ARN of the queue that dead-lettered it
 
 	state      state
 	heapIndex  int32
-	receives   int // from this queue, which redrive goes by (SQS-F-34)
-	count      int // ApproximateReceiveCount (SQS-F-33); goes on in a dead-letter queue (SQS-F-60)
+	receives   int // receives from this queue; compared with maxReceiveCount (SQS-F-34)
+	count      int // ApproximateReceiveCount (SQS-F-33); keeps counting in a dead-letter queue (SQS-F-60)
 	sentAt     int64
-	enqueuedAt int64 // what retention counts from (SQS-F-35)
+	enqueuedAt int64 // the start of the retention period (SQS-F-35)
 	visibleAt  int64
-	firstAt    int64 // first receive
-	takenAt    int64 // latest receive; the longest lease counts from it (SQS-F-18)
-	leaseEnds  int64 // as the latest handle says: it was visibleAt when it was made
+	firstAt    int64 // time of the first receive
+	takenAt    int64 // time of the latest receive, from which maxLease counts (SQS-F-18)
+	leaseEnds  int64 // visibleAt as of the latest receive; the receipt handle encodes it
 
-	prev, next   *message // in the queue, in order of arrival
-	gprev, gnext *message // in its group
+	prev, next   *message // links in the queue, in order of arrival
+	gprev, gnext *message // links in the message's FIFO group
 	inGroup      *group
 }
 
-// newMessage copies what is kept of e, for e lives as long as its request.
+// newMessage builds a message from e. It copies e's strings, because e is valid
+// only during its request.
 func newMessage(e *entry, dedup string) *message {
 	m := &message{escaped: e.body.escaped, heapIndex: -1}
 	n := 36 + 32 + 32 + len(e.body.s) + len(e.group.s) + len(dedup)
@@ -104,7 +105,7 @@ func newMessage(e *entry, dedup string) *message {
 		}
 	}
 	for _, a := range e.system {
-		m.trace = strings.Clone(a.value) // the only one there is
+		m.trace = strings.Clone(a.value) // AWSTraceHeader is the only system attribute
 	}
 	return m
 }
@@ -126,11 +127,12 @@ func uuid(dst *[36]byte) {
 	hex.Encode(dst[24:], u[10:])
 }
 
-// sumAttributes is the MD5 of attributes which are sorted by name: length and
-// bytes of name and type, 1 or 2 for text or bytes, length and bytes of the value
-// (SQS-F-61).
+// sumAttributes returns the MD5 checksum of attrs, which must be sorted by name
+// (SQS-F-61). For each attribute it hashes the name, the type, a byte that is 1
+// for text or 2 for binary, and the value. Each string is preceded by its
+// length.
 func sumAttributes(attrs []attribute) [md5.Size]byte {
-	var scratch [1024]byte // most have room in it
+	var scratch [1024]byte // large enough for most messages, which avoids an allocation
 	b := scratch[:0]
 	put := func(s string) {
 		b = binary.BigEndian.AppendUint32(b, uint32(len(s)))
@@ -150,22 +152,24 @@ func sumAttributes(attrs []attribute) [md5.Size]byte {
 	return md5.Sum(b)
 }
 
-// handle is a receipt handle taken apart: one for each receive of a message.
+// handle is a decoded receipt handle. Each receive of a message creates a new
+// one.
 type handle struct {
-	queue   uint64 // its uid: the handles of a deleted queue don't fit its successor
+	queue   uint64 // the queue's uid, so that a recreated queue rejects the old handles
 	message uint64
-	receive uint32 // which receive of the message it came from
-	ends    int64  // when the lease would end that it was given with
+	receive uint32 // the message's receive count when the handle was issued
+	ends    int64  // the end of the lease when the handle was issued
 }
 
 const handleBytes = 3 + 8 + 8 + 4 + 8 + 4
 
-// castagnoli sums a handle, so that one that was made up is told from an old one.
+// castagnoli is the table for a handle's checksum, which distinguishes an
+// invalid handle from an expired one.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 func (h handle) append(dst []byte) []byte {
 	var raw [handleBytes]byte
-	b := append(raw[:0], 1, 1, 1) // prints as the AQEB of the vendor's handles
+	b := append(raw[:0], 1, 1, 1) // encodes as "AQEB", the prefix of real receipt handles
 	b = binary.BigEndian.AppendUint64(b, h.queue)
 	b = binary.BigEndian.AppendUint64(b, h.message)
 	b = binary.BigEndian.AppendUint32(b, h.receive)
@@ -174,7 +178,8 @@ func (h handle) append(dst []byte) []byte {
 	return base64.StdEncoding.AppendEncode(dst, b)
 }
 
-// parseHandle is false for what no receive has given out.
+// parseHandle decodes a receipt handle. ok is false if the emulator can't have
+// issued s.
 func parseHandle(s string) (h handle, ok bool) {
 	var raw [handleBytes + 2]byte
 	if len(s) != base64.StdEncoding.EncodedLen(handleBytes) {

@@ -5,8 +5,9 @@ import (
 	"slices"
 )
 
-// statement is one permission of a queue's policy as AddPermission writes it
-// (SQS-F-65). The emulator keeps permissions and enforces none.
+// statement is one statement of a queue's policy, in the form that
+// AddPermission writes (SQS-F-65). The emulator stores these permissions but
+// doesn't enforce them.
 type statement struct {
 	Sid       string          `json:"Sid"`
 	Effect    string          `json:"Effect"`
@@ -21,7 +22,9 @@ type policy struct {
 	Statement []json.RawMessage `json:"Statement"`
 }
 
-// labels of a policy that is not of our making are still found by their Sid.
+// parseStatements returns the statements of a policy, or nil if it can't be
+// parsed. It also reads policies that a client has set, so that
+// RemovePermission finds their statements by Sid.
 func parseStatements(doc string) []statement {
 	var p struct{ Statement []statement }
 	if json.Unmarshal([]byte(doc), &p) != nil {
@@ -118,7 +121,8 @@ func (q *queue) writePolicy(p policy) *apiError {
 	return nil
 }
 
-// oneOrMany writes a single value as itself, as the service does.
+// oneOrMany returns v's only element, or else v. SQS writes a one-element list
+// in a policy as a plain value.
 func oneOrMany(v []string) any {
 	if len(v) == 1 {
 		return v[0]

@@ -6,7 +6,8 @@ import (
 	"github.com/onceline/onceline/localstack/clock"
 )
 
-// queue is one queue with its messages. All of it is guarded by the server's lock.
+// queue is one queue with its messages. The server's lock guards all of its
+// fields, and must be held to call its methods.
 type queue struct {
 	server *Server
 	uid    uint64
@@ -24,23 +25,24 @@ type queue struct {
 	limiters limiters
 
 	uids      uint64
-	first     *message // in order of arrival
+	first     *message // head of the list of all messages, in order of arrival
 	last      *message
 	total     int
 	nInFlight int
 	nDelayed  int
-	received  map[uint64]*message // those that handles were given out for, by uid
-	hidden    messageHeap         // in flight and delayed, by the time when they show again
+	received  map[uint64]*message // the messages that have been received at least once, by uid
+	hidden    messageHeap         // in-flight and delayed messages, ordered by visibleAt
 
-	// Of a standard queue: what may be received, in order of arrival. Whatever was
-	// hidden once is in returned, the rest in fresh.
+	// The receivable messages of a standard queue, in order of arrival.
+	// returned has those that were in flight or delayed before, and fresh has
+	// the rest.
 	fresh    fifo
 	returned messageHeap
 
-	// Of a FIFO queue.
+	// These fields are used only by a FIFO queue.
 	groups   map[string]*group
 	ready    groupList
-	horizon  *message // the last that a receive looks at (SQS-F-32)
+	horizon  *message // the newest message that a receive considers (SQS-F-32)
 	memory   dedupMemory
 	attempts attemptMemory
 	tombs    tombstones
@@ -49,12 +51,12 @@ type queue struct {
 	alarm   *clock.Timer
 	alarmAt int64
 
-	task *moveTask   // the latest that was started
-	past []*moveTask // those before it, a few
+	task *moveTask   // the latest message move task
+	past []*moveTask // a few earlier move tasks
 }
 
-// fifo is a queue of messages from which those that are gone are left out when it
-// is their turn.
+// fifo is a first-in, first-out list of messages. A deleted message stays in
+// the list, and is skipped when it reaches the front.
 type fifo struct {
 	items []*message
 	head  int
@@ -62,7 +64,7 @@ type fifo struct {
 
 func (f *fifo) push(m *message) { f.items = append(f.items, m) }
 
-// top returns the first message that isn't gone, or nil.
+// top returns the first message that hasn't been deleted, or nil.
 func (f *fifo) top() *message {
 	for f.head < len(f.items) {
 		if m := f.items[f.head]; m.state != gone {
@@ -86,7 +88,8 @@ func (f *fifo) pop() {
 	}
 }
 
-// clear drops all messages and what is known of them, as a purge does (SQS-F-10).
+// clear drops all messages, dedup IDs and receive attempts, as a purge does
+// (SQS-F-10).
 func (q *queue) clear() {
 	for m := q.first; m != nil; m = m.next {
 		m.state = gone
@@ -100,8 +103,9 @@ func (q *queue) clear() {
 	q.memory, q.attempts, q.tombs = dedupMemory{}, attemptMemory{}, tombstones{}
 }
 
-// tick brings the queue up to now: what is due shows again, and what is past its
-// retention is dropped (SQS-F-17), in flight or not (SQS-F-70).
+// tick applies the timeouts that have passed by now. It drops the messages that
+// are past their retention (SQS-F-17), even those in flight (SQS-F-70). It
+// makes a message visible once its lease or delay has ended.
 func (q *queue) tick(now int64) {
 	for m := q.first; m != nil && q.expired(m, now); m = q.first {
 		q.drop(m)
@@ -115,7 +119,8 @@ func (q *queue) expired(m *message, now int64) bool {
 	return m.enqueuedAt+int64(q.retention) <= now
 }
 
-// add takes a new message in; visibleAt says when it may be received.
+// add appends a new message to the queue. The message is delayed until
+// m.visibleAt.
 func (q *queue) add(m *message, now int64) {
 	q.uids++
 	m.uid = q.uids
@@ -144,7 +149,7 @@ func (q *queue) add(m *message, now int64) {
 	}
 }
 
-// hide takes a message that may be received out of sight until visibleAt.
+// hide marks a receivable message as in flight until m.visibleAt.
 func (q *queue) hide(m *message) {
 	if m.heapIndex >= 0 {
 		q.returned.remove(m)
@@ -154,7 +159,8 @@ func (q *queue) hide(m *message) {
 	q.hidden.push(m)
 }
 
-// show makes a hidden message receivable again: in its old place (SQS-F-28).
+// show makes an in-flight or delayed message receivable, at its original
+// position in the queue (SQS-F-28).
 func (q *queue) show(m *message) {
 	q.hidden.remove(m)
 	if m.state == inFlight {
@@ -170,7 +176,7 @@ func (q *queue) show(m *message) {
 	}
 }
 
-// drop removes a message for good.
+// drop removes a message permanently.
 func (q *queue) drop(m *message) {
 	switch m.state {
 	case inFlight:
@@ -205,7 +211,7 @@ func (q *queue) drop(m *message) {
 	m.prev, m.next = nil, nil
 }
 
-// available says whether a receive might get something now.
+// available reports whether a receive might return a message now.
 func (q *queue) available() bool {
 	if q.nInFlight >= q.server.inFlightLimit {
 		return false
@@ -216,8 +222,9 @@ func (q *queue) available() bool {
 	return q.fresh.top() != nil || q.returned.top() != nil
 }
 
-// visible is ApproximateNumberOfMessages: all that is neither in flight nor
-// delayed, also what its group blocks.
+// visible returns ApproximateNumberOfMessages: the messages that are neither in
+// flight nor delayed. That includes messages that are blocked in their FIFO
+// group.
 func (q *queue) visible() int { return q.total - q.nInFlight - q.nDelayed }
 
 func seconds(n int) time.Duration { return time.Duration(n) * time.Second }

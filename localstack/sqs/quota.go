@@ -15,11 +15,12 @@ import (
 func Quotas() Option { return func(s *Server) { s.quotas = true } }
 
 const (
-	fifoQueueRequests = 300  // a second, for each action
-	fifoTopicMessages = 3000 // a second
+	fifoQueueRequests = 300  // per second, for each action
+	fifoTopicMessages = 3000 // per second
 )
 
-// accountQuotas has the operations that are limited for each account and region.
+// accountQuotas lists the operations whose rate is limited per account and
+// region.
 var accountQuotas = map[string]struct {
 	name      string // the same for operations that share a quota
 	perSecond int

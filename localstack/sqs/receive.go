@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// handed is a message as one receive hands it out.
+// handed is one delivery of a message. It copies the counters and times, so
+// that it can be encoded without the lock.
 type handed struct {
 	m       *message
 	receive uint32
@@ -16,7 +17,7 @@ type handed struct {
 	first   int64
 }
 
-// ask is what a receive asks for.
+// ask holds the validated parameters of a ReceiveMessage request.
 type ask struct {
 	max        int
 	wait       time.Duration
@@ -24,7 +25,8 @@ type ask struct {
 	attempt    string
 }
 
-// limits of a receive (SQS-F-18, SQS-F-42).
+// The longest long poll, in seconds, and the longest lease (SQS-F-18,
+// SQS-F-42).
 const (
 	maxWait  = 20
 	maxLease = 12 * time.Hour
@@ -49,7 +51,7 @@ func (q *queue) ask(r *request) (ask, *apiError) {
 		}
 		a.visibility = seconds(v.n)
 	}
-	if r.attempt.set && q.fifo { // a standard queue doesn't look at it (SQS-F-59)
+	if r.attempt.set && q.fifo { // a standard queue ignores the attempt ID (SQS-F-59)
 		if a.attempt = r.attempt.s; !identifier(a.attempt) {
 			return a, badIdentifier("ReceiveRequestAttemptId", a.attempt)
 		}
@@ -61,9 +63,10 @@ func badVisibility(n int) *apiError {
 	return invalidValue(strconv.Itoa(n), "VisibilityTimeout", "Must be between 0 and 43200, if provided.")
 }
 
-// receive hands messages out, and waits for the first where it is asked to. It is
-// called with the lock held, returns with it, and waits without it. It takes no
-// message once its client has gone: that would hide it for nobody.
+// receive leases and returns messages. If there are none and a.wait is
+// positive, it waits for a message, and releases the lock while it waits. If
+// the client disconnects in that time, receive takes no message, because the
+// message would stay hidden with no consumer to handle it.
 func (s *Server) receive(c *call, q *queue, a ask) ([]handed, *apiError) {
 	now := s.now()
 	q.tick(now)
@@ -74,7 +77,7 @@ func (s *Server) receive(c *call, q *queue, a ask) ([]handed, *apiError) {
 		}
 	}
 	if !q.fifo && a.wait == 0 && q.nInFlight >= s.inFlightLimit {
-		return nil, overLimit() // SQS-F-30; FIFO queues don't say so (SQS-F-31)
+		return nil, overLimit() // SQS-F-30; a FIFO queue returns no messages instead (SQS-F-31)
 	}
 	got := s.take(q, a, now)
 	if len(got) == 0 && a.wait > 0 && c.alive() {
@@ -91,7 +94,8 @@ func (s *Server) receive(c *call, q *queue, a ask) ([]handed, *apiError) {
 	return got, nil
 }
 
-// poll is the long form of receive.
+// poll waits up to a.wait for messages, and leases and returns them. It
+// releases the lock while it waits.
 func (s *Server) poll(c *call, q *queue, a ask) []handed {
 	w := q.join()
 	defer q.leave(w)
@@ -127,7 +131,7 @@ func overLimit() *apiError {
 	return failure(403, modelled+"OverLimit", "OverLimit", "Too many messages are in flight.")
 }
 
-// take hands out what may be received now.
+// take leases and returns up to a.max messages that are receivable now.
 func (s *Server) take(q *queue, a ask, now int64) []handed {
 	if q.fifo {
 		return s.takeGroups(q, a, now)
@@ -154,15 +158,16 @@ func (s *Server) take(q *queue, a ask, now int64) []handed {
 		got = append(got, q.hand(m, a, now))
 	}
 	for _, h := range got {
-		if h.m.state == ready { // a lease of no length: it may be received again
+		if h.m.state == ready { // with a visibility timeout of 0, the message stays receivable
 			q.returned.push(h.m)
 		}
 	}
 	return got
 }
 
-// takeGroups takes as many as it can from one group before it goes to the next
-// (SQS-F-51), in each up to the first message that is hidden (SQS-F-28).
+// takeGroups leases messages from a FIFO queue. It takes as many as it can from
+// one group before it moves to the next (SQS-F-51). In each group it stops at
+// the first message that is in flight or delayed (SQS-F-28).
 func (s *Server) takeGroups(q *queue, a ask, now int64) []handed {
 	var got []handed
 	var visited []*group
@@ -189,8 +194,9 @@ func (s *Server) takeGroups(q *queue, a ask, now int64) []handed {
 	return got
 }
 
-// discard takes a message that may be received out of the queue instead: past
-// its retention, or received too often, which moves it (SQS-F-34).
+// discard removes a message instead of delivering it, and reports whether it
+// did. It drops a message that is past its retention. It moves a message that
+// has reached maxReceiveCount to the dead-letter queue (SQS-F-34).
 func (s *Server) discard(q *queue, m *message, now int64) bool {
 	if q.expired(m, now) {
 		q.drop(m)
@@ -201,7 +207,7 @@ func (s *Server) discard(q *queue, m *message, now int64) bool {
 	}
 	dlq := s.byARN(q.target)
 	if dlq == nil || dlq == q {
-		return false // its target was deleted: it stays
+		return false // the dead-letter queue is missing or is q itself, so the message stays
 	}
 	q.bury(m, now)
 	dead := *m
@@ -218,7 +224,7 @@ func (s *Server) discard(q *queue, m *message, now int64) bool {
 	return true
 }
 
-// hand gives a message out once more.
+// hand counts a receive of m, starts its lease, and returns the delivery.
 func (q *queue) hand(m *message, a ask, now int64) handed {
 	if m.receives == 0 {
 		q.received[m.uid] = m
@@ -238,7 +244,8 @@ func (q *queue) hand(m *message, a ask, now int64) handed {
 	return handed{m: m, receive: uint32(m.receives), ends: m.leaseEnds, count: m.count, first: m.firstAt}
 }
 
-// note remembers what a receive with an attempt ID handed out (SQS-F-27).
+// note records the messages that a receive returned under its
+// ReceiveRequestAttemptId (SQS-F-27).
 func (q *queue) note(a ask, got []handed, now int64) {
 	t := &attempt{gave: make([]given, len(got)), until: now + int64(window)}
 	for i, h := range got {
@@ -247,9 +254,11 @@ func (q *queue) note(a ask, got []handed, now int64) {
 	q.attempts.remember(a.attempt, t, now)
 }
 
-// replay answers a receive whose attempt ID is known: with the same messages and
-// handles, whose leases start anew (SQS-F-27); with an error if one of them was
-// settled or its lease changed (SQS-F-59). After the leases it is a new receive.
+// replay handles a receive that repeats a ReceiveRequestAttemptId. It returns
+// the same messages and handles, and restarts their leases (SQS-F-27). It
+// returns an error if one of the messages was settled or its lease was changed
+// (SQS-F-59). If the ID is unknown or all the leases have ended, it returns
+// nil, nil, and the request counts as a new receive.
 func (q *queue) replay(a ask, now int64) ([]handed, *apiError) {
 	t := q.attempts.find(a.attempt, now)
 	if t == nil {
@@ -275,17 +284,17 @@ func (q *queue) replay(a ask, now int64) ([]handed, *apiError) {
 		q.hidden.fix(m)
 		got[i] = handed{m: m, receive: g.receive, ends: g.ends, count: m.count, first: m.firstAt}
 	}
-	q.tick(now) // a lease of no length ends at once
+	q.tick(now) // with a visibility timeout of 0, the leases end at once
 	return got, nil
 }
 
 // call is a request that is being served.
 type call struct {
 	ctx context.Context
-	cut <-chan struct{} // closed when all connections are ended
+	cut <-chan struct{} // closed by Restart and Close
 }
 
-// gone is closed when the client has gone.
+// gone returns a channel that is closed when the client disconnects.
 func (c *call) gone() <-chan struct{} { return c.ctx.Done() }
 
 func (c *call) alive() bool {
@@ -297,7 +306,7 @@ func (c *call) alive() bool {
 	}
 }
 
-// wanted says which attributes a receiver asked for (SQS-F-64).
+// wanted is the set of attribute names that a request selects (SQS-F-64).
 type wanted struct {
 	all   bool
 	names []string
@@ -315,8 +324,8 @@ func (w wanted) has(name string) bool {
 	return false
 }
 
-// matches is has for message attributes, where a name may end in .* for all that
-// begin so.
+// matches reports whether a message attribute is selected. Unlike has, it
+// treats a name that ends in ".*" as a prefix.
 func (w wanted) matches(name string) bool {
 	if w.has(name) {
 		return true

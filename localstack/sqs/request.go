@@ -7,30 +7,30 @@ import (
 	"strings"
 )
 
-// Bounds of what a request may hold, so that no input makes the emulator allocate
-// far beyond its own size.
+// Limits on a request's contents. They keep a request from allocating much more
+// memory than its own size.
 const (
 	maxBatch     = 10   // SQS-F-14
 	maxAttrs     = 10   // SQS-F-61
-	maxListed    = 1000 // names, tags, actions in one request
+	maxListed    = 1000 // the most names, tags or actions in one request
 	maxBodyBytes = 8 << 20
 )
 
-// pair is an entry of a map whose order we keep.
+// pair is a map entry. A slice of pairs is a map that keeps its order.
 type pair struct{ key, value string }
 
 // attribute is a message attribute or a message system attribute.
 type attribute struct {
 	name   string
 	kind   string // DataType
-	value  string // of a string or number, or the bytes of a binary
+	value  string // the text of a String or Number, or the bytes of a Binary
 	binary bool   // the value came as BinaryValue
-	set    bool   // there was a value
-	list   bool   // there was a list value, which the service doesn't take
+	set    bool   // the attribute has a value
+	list   bool   // the attribute has a list value, which SQS refuses
 }
 
-// entry is a message to send, or a handle to settle: what a request holds once, or
-// a batch up to ten times.
+// entry holds the parameters for one message to send or settle. A single
+// request has one entry, and a batch has up to ten.
 type entry struct {
 	id         text
 	body       text
@@ -39,25 +39,26 @@ type entry struct {
 	dedup      text
 	handle     text
 	visibility integer
-	attrs      []attribute // by name; at most maxAttrs, nattrs counts them all
+	attrs      []attribute // sorted by name; holds at most maxAttrs, while nattrs counts all that were sent
 	nattrs     int
 	system     []attribute
 
 	message *message // set by prepare
 }
 
-// request is what any of the operations may hold: their fields don't clash.
+// request is a decoded request. One type serves all operations, because their
+// parameters don't conflict.
 type request struct {
 	op       string
 	scope    scope
-	form     url.Values // of a request to SNS, which has the query protocol; otherwise nil
-	trace    string     // of the HTTP header, for messages that bring none (SQS-F-61)
+	form     url.Values // the parameters of an SNS or STS request, which use the query protocol; otherwise nil
+	trace    string     // the header X-Amzn-Trace-Id, the default for a message's AWSTraceHeader (SQS-F-61)
 	queueURL string
-	entry            // of the operations on a single message
-	entries  []entry // at most maxBatch, nentries counts them all
+	entry            // the parameters of an operation on a single message
+	entries  []entry // holds at most maxBatch, while nentries counts all that were sent
 	nentries int
-	injected map[int]*apiError // errors of a fault, by entry
-	done     int               // how many messages were taken, settled or handed out; 1 for the rest
+	injected map[int]*apiError // errors that a fault injects, by index in entries
+	done     int               // the number of messages sent, settled or received; 1 for other operations
 
 	queueName, owner, prefix, label string
 	nextToken                       text
@@ -75,7 +76,7 @@ type request struct {
 	actions     []string // Actions
 }
 
-// reset keeps the memory and forgets what is in it.
+// reset clears the request for reuse, and keeps its slices' capacity.
 func (r *request) reset() {
 	for i := range r.entries {
 		e := &r.entries[i]
@@ -89,7 +90,7 @@ func (r *request) reset() {
 	*r = request{entries: entries, entry: entry{attrs: attrs, system: system}}
 }
 
-// decode reads the request's fields. Unknown ones are passed over, as the service
+// decode parses a JSON request body into r. It ignores unknown fields, as SQS
 // does.
 func (r *request) decode(src string) *apiError {
 	s := scanner{src: src}
@@ -162,7 +163,8 @@ func (r *request) field(s *scanner) {
 	}
 }
 
-// batch reads the entries. Those beyond what a batch may hold are only counted.
+// batch reads the entries of a batch request. Entries beyond maxBatch are
+// counted but not stored.
 func (r *request) batch(s *scanner) {
 	r.entries, r.nentries = r.entries[:0], 0
 	if !s.enter('[') {
@@ -213,8 +215,9 @@ func (e *entry) field(s *scanner) {
 	}
 }
 
-// attributes reads a map of message attributes, sorted by name as the checksum
-// wants them. A name that comes again replaces the one before.
+// attributes reads a map of message attributes, and sorts them by name as the
+// checksum requires. If a name is repeated, the last value applies. It stores
+// at most maxAttrs attributes, and also returns how many there were.
 func (s *scanner) attributes(into []attribute) ([]attribute, int) {
 	into, n := into[:0], 0
 	if !s.enter('{') {
@@ -258,7 +261,7 @@ func (a *attribute) field(s *scanner) {
 			a.value, a.set, a.binary = string(raw), true, true
 		}
 	case "StringListValues", "BinaryListValues":
-		a.list = a.list || s.peek() == '[' // nulls are no lists
+		a.list = a.list || s.peek() == '[' // a null doesn't count as a list
 		s.skip()
 	default:
 		s.skip()

@@ -7,18 +7,19 @@ import (
 	"strings"
 )
 
-// sent is what the sender is told of a message.
+// sent holds the fields of the response for one sent message.
 type sent struct {
 	id, md5, attrsMD5, systemMD5 string
 	seq                          uint64 // 0 on a standard queue
 }
 
-// prepare makes the message of an entry. It needs no lock, and no queue: what
-// depends on that is checked by send.
+// prepare builds e.message. It runs without the lock, so the checks that depend
+// on the queue are left to sendLocked.
 func (e *entry) prepare(trace string) {
 	dedup := e.dedup.s
 	if !e.dedup.set && e.group.set {
-		// Over the body alone (SQS-F-08).
+		// A content-based deduplication ID is the hash of the body only
+		// (SQS-F-08).
 		sum := sha256.Sum256([]byte(e.body.s))
 		dedup = hex.EncodeToString(sum[:])
 	}
@@ -28,8 +29,8 @@ func (e *entry) prepare(trace string) {
 	}
 }
 
-// send checks a message and stores it, unless it is a duplicate. batched says
-// that it is an entry of a batch, whose errors have other words.
+// send validates a message and stores it, unless it is a duplicate. batched is
+// true for an entry of a batch, for which SQS words an error differently.
 func (s *Server) send(q *queue, e *entry, batched bool, now int64) (sent, *apiError) {
 	if err := q.check(e, batched); err != nil {
 		return sent{}, err
@@ -46,7 +47,8 @@ func (s *Server) send(q *queue, e *entry, batched bool, now int64) (sent, *apiEr
 	if q.fifo {
 		k := keyOf(m, q.inForce(now))
 		if first, ok := q.memory.find(k, now); ok {
-			// Accepted and not stored; the answer is that of the first (SQS-F-03).
+			// A duplicate succeeds but is not stored. It gets the first
+			// message's ID and sequence number (SQS-F-03).
 			out.id, out.seq = string(first.id[:]), first.seq
 			return out, nil
 		}
@@ -69,7 +71,8 @@ func (q *queue) stamp(m *message, e *entry, now int64) {
 	m.sentAt, m.enqueuedAt, m.visibleAt = now, now, now+int64(wait)
 }
 
-// check says what is wrong with a message (SQS-F-01, -09, -15, -16, -38, -61, -69).
+// check returns an error if the queue must refuse the message (SQS-F-01, -09,
+// -15, -16, -38, -61, -69).
 func (q *queue) check(e *entry, batched bool) *apiError {
 	if e.body.s == "" {
 		return missing("MessageBody")
@@ -112,8 +115,8 @@ func noDedup() *apiError {
 	return invalid("The queue should either have ContentBasedDeduplication enabled or MessageDeduplicationId provided explicitly")
 }
 
-// size is what counts against the limits: the body, and the names, types and
-// values of the attributes (SQS-F-15, SQS-F-61).
+// size returns the bytes that count against the size limits: the body, and the
+// names, types and values of the attributes (SQS-F-15, SQS-F-61).
 func (e *entry) size() int {
 	n := len(e.body.s)
 	for i := range e.attrs {
@@ -123,8 +126,8 @@ func (e *entry) size() int {
 	return n
 }
 
-// identifier says whether s may be a group, a deduplication ID or an attempt ID:
-// 1 to 128 letters, digits and ASCII punctuation (SQS-F-01).
+// identifier reports whether s is a valid group ID, deduplication ID or attempt
+// ID: 1 to 128 letters, digits and ASCII punctuation (SQS-F-01).
 func identifier(s string) bool {
 	if len(s) < 1 || len(s) > 128 {
 		return false
@@ -141,10 +144,11 @@ func badIdentifier(parameter, v string) *apiError {
 	return invalidValue(v, parameter, parameter+" can only include alphanumeric and punctuation characters. 1 to 128 in length.")
 }
 
-// allowedText says whether all characters of t may be in a message (SQS-F-69).
+// allowedText reports whether SQS allows all of t's characters in a message
+// (SQS-F-69).
 func allowedText(t text) bool {
 	if t.ascii && !t.escaped {
-		return true // the scanner took no control characters
+		return true // the scanner has already refused unescaped control characters
 	}
 	for _, r := range t.s {
 		if r < ' ' && r != '\t' && r != '\n' && r != '\r' || r == 0xFFFE || r == 0xFFFF {
@@ -154,7 +158,8 @@ func allowedText(t text) bool {
 	return true
 }
 
-// checkAttributes says what is wrong with the attributes (SQS-F-61).
+// checkAttributes returns an error if a message attribute or system attribute
+// is invalid (SQS-F-61).
 func (e *entry) checkAttributes() *apiError {
 	if e.nattrs > maxAttrs {
 		return invalid("Number of message attributes [%d] exceeds the allowed maximum [%d].", e.nattrs, maxAttrs)
@@ -206,8 +211,9 @@ func (a *attribute) check() *apiError {
 	return nil
 }
 
-// attributeName allows what the documentation does, and Latin letters with
-// diacritics, which the service takes too (SQS-F-61).
+// attributeName reports whether s has only characters that are valid in an
+// attribute name. In addition to the documented ones, SQS accepts Latin letters
+// with diacritics (SQS-F-61).
 func attributeName(s string) bool {
 	for _, r := range s {
 		switch {
@@ -226,7 +232,7 @@ func reserved(name string) bool {
 		strings.HasPrefix(fold, "aws.") || fold == "amazon."
 }
 
-// isNumber takes what a number can be written as in decimal.
+// isNumber reports whether s is a decimal number, of any magnitude.
 func isNumber(s string) bool {
 	if strings.ContainsAny(s, "xXpP_iInN") {
 		return false

@@ -23,7 +23,7 @@ type Server struct {
 	region, account string // region is empty unless Region fixes it
 	accessKey       string
 	trace           func(line string)
-	traceWhen       func() bool // nil: always
+	traceWhen       func() bool // nil traces every request
 	inFlightLimit   int
 	backlogLimit    int
 	creationDelay   time.Duration
@@ -37,15 +37,15 @@ type Server struct {
 	faults fault.Set
 
 	mu       sync.Mutex        // guards the queues, the topics and their contents
-	queues   map[string]*queue // by ARN, as are the others
+	queues   map[string]*queue // keyed by ARN, as are topics and deleted
 	topics   map[string]*topic
-	deleted  map[string]int64 // until when a deleted queue's name can't be used
+	deleted  map[string]int64 // the time from which a deleted queue's name can be reused
 	uids     uint64
-	limiters limiters // of the accounts
+	limiters limiters // the quotas that apply per account and region
 
 	life    sync.Mutex
 	closed  bool
-	cut     chan struct{} // closed to end all requests that wait
+	cut     chan struct{} // closed by Restart and Close, to end all waiting requests
 	active  int           // requests and Serve calls in progress
 	idle    chan struct{} // closed when active is 0 after Close
 	servers map[*http.Server]struct{}
@@ -63,8 +63,9 @@ func Region(name string) Option { return func(s *Server) { s.region = name } }
 // request whose access key ID is twelve digits belongs to that account instead.
 func Account(id string) Option { return func(s *Server) { s.account = id } }
 
-// RequireAccessKey refuses requests that are not signed with this access key ID.
-// The signature itself is never verified. By default all are served.
+// RequireAccessKey refuses requests that are not signed with this access key
+// ID. The signature itself is never verified. By default any access key ID is
+// accepted.
 func RequireAccessKey(id string) Option { return func(s *Server) { s.accessKey = id } }
 
 // Trace calls f with a line for each request: operation, queue, number of messages, status and
@@ -98,8 +99,8 @@ func CreationDelay(d time.Duration) Option { return func(s *Server) { s.creation
 // too (SQS-F-709). By default every queue accepts them.
 func EnforceQueuePolicies() Option { return func(s *Server) { s.queuePolicies = true } }
 
-// New returns a Server without queues. It needs no Close if neither Serve was
-// called nor a request waits.
+// New returns a Server without queues. Close is needed only if Serve was called
+// or a request is still waiting.
 func New(options ...Option) *Server {
 	s := &Server{
 		account:       "000000000000",
@@ -123,8 +124,8 @@ func New(options ...Option) *Server {
 // Faults returns the set of faults that are injected into the server's requests.
 func (s *Server) Faults() *fault.Set { return &s.faults }
 
-// Clock returns the time by which visibility, delay, retention, the dedup window
-// and long polls are counted.
+// Clock returns the clock that visibility timeouts, delays, retention, the
+// dedup window and long polls follow.
 func (s *Server) Clock() *clock.Clock { return s.clock }
 
 func (s *Server) now() int64 { return s.clock.Now().UnixNano() }
@@ -156,15 +157,17 @@ func (s *Server) Serve(l net.Listener) error {
 
 type cutKey struct{}
 
-// withCut ties a connection's requests to the Restart that ends it: one may have been
-// read before that, and be served after.
+// withCut stores the current s.cut in a new connection's context. A request
+// that was read before a Restart may reach the handler after it, and must then
+// see the closed channel instead of its replacement.
 func (s *Server) withCut(ctx context.Context, _ net.Conn) context.Context {
 	s.life.Lock()
 	defer s.life.Unlock()
 	return context.WithValue(ctx, cutKey{}, s.cut)
 }
 
-// track keeps the connections that Restart ends.
+// track maintains s.conns, the open connections that Restart and Close must
+// close.
 func (s *Server) track(c net.Conn, state http.ConnState) {
 	s.life.Lock()
 	defer s.life.Unlock()
@@ -180,8 +183,9 @@ func (s *Server) track(c net.Conn, state http.ConnState) {
 	}
 }
 
-// enter registers a request or a call of Serve. Closing cut ends its waits. ok is false after
-// Close.
+// enter registers a request or a call of Serve, which must later call leave.
+// The returned channel is closed by the next Restart or Close. ok is false
+// after Close.
 func (s *Server) enter() (cut <-chan struct{}, ok bool) {
 	s.life.Lock()
 	defer s.life.Unlock()
@@ -210,11 +214,11 @@ func (s *Server) rest() {
 	}
 }
 
-// Restart closes all connections, which ends the waiting requests. SQS loses nothing that it
-// has acknowledged, so all state is kept, whatever kill is. No earlier request is applied
-// after Restart has returned.
+// Restart closes all connections, which ends the waiting requests. SQS loses
+// nothing that it has acknowledged, so all state is kept and kill has no
+// effect. No earlier request is applied after Restart has returned.
 func (s *Server) Restart(kill bool) {
-	s.mu.Lock() // between two requests
+	s.mu.Lock() // so that no request is half applied
 	s.life.Lock()
 	if !s.closed {
 		close(s.cut)
@@ -227,8 +231,9 @@ func (s *Server) Restart(kill bool) {
 	s.life.Unlock()
 }
 
-// Close ends Serve, all connections and all requests that wait, and returns when
-// they have ended or with the context's cause. Closing again waits again.
+// Close stops Serve, closes all connections and ends all waiting requests. It
+// returns when they have ended, or returns the context's cause if ctx ends
+// first. A second call waits again.
 func (s *Server) Close(ctx context.Context) error {
 	s.life.Lock()
 	if !s.closed {

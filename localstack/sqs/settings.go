@@ -16,17 +16,18 @@ type settings struct {
 	maxSize    int
 
 	contentDedup bool
-	// scoped is the deduplication scope in force; a change of it takes a while
-	// (SQS-F-07), which wanted and wantedAt hold.
+	// A change of DeduplicationScope takes effect after scopeLag (SQS-F-07).
+	// scoped is true if the previous scope is messageGroup. wanted is the same
+	// for the new scope, which applies from wantedAt on.
 	scoped   bool
 	wanted   bool
 	wantedAt int64
-	perGroup bool // FifoThroughputLimit
+	perGroup bool // FifoThroughputLimit is perMessageGroupId
 
 	policy      string
-	statements  []statement // of AddPermission
-	redrive     string      // as it was given
-	target      string      // ARN, of redrive
+	statements  []statement // parsed from policy, for AddPermission and RemovePermission
+	redrive     string      // RedrivePolicy as it was given
+	target      string      // the dead-letter queue's ARN, from RedrivePolicy
 	maxReceives int
 	allow       string // RedriveAllowPolicy as it was given
 	allowed     allowPolicy
@@ -35,9 +36,9 @@ type settings struct {
 	managedSSE  bool
 }
 
-// scopeLag is how long a queue goes on with its old deduplication scope. The
-// vendor says that changes take up to 60 seconds, and sends right after one were
-// seen to follow the old scope (SQS-F-07).
+// scopeLag is how long a queue keeps its old deduplication scope after a
+// change. AWS documents that changes take up to 60 seconds, and sends right
+// after a change were observed to use the old scope (SQS-F-07).
 const scopeLag = time.Minute
 
 func defaults() settings {
@@ -50,7 +51,7 @@ func defaults() settings {
 	}
 }
 
-// number is an attribute with a range.
+// number is the name and valid range of a numeric queue attribute.
 type number struct {
 	name     string
 	min, max int
@@ -65,8 +66,9 @@ var numbers = []number{
 	{"KmsDataKeyReusePeriodSeconds", 60, 86400}, // SQS-F-66
 }
 
-// set takes the attributes over into a copy of the settings of q, or says why
-// not. creating tells a new queue from one that is changed.
+// set returns a copy of q's settings with attrs applied, or an error if an
+// attribute is invalid. creating is true for CreateQueue and false for
+// SetQueueAttributes.
 func (s *Server) set(q *queue, attrs []pair, creating bool) (settings, *apiError) {
 	set := q.settings
 	now := s.now()
@@ -139,7 +141,7 @@ func (s *Server) setOne(q *queue, set *settings, a pair, creating bool, now int6
 		}
 		set.managedSSE = truth
 	default:
-		return unknownAttribute(a.key) // also those that can only be read
+		return unknownAttribute(a.key) // read-only attributes get this error too
 	}
 	return nil
 }
@@ -161,8 +163,9 @@ func (set *settings) number(name string, v int) {
 	}
 }
 
-// encryption keeps to one kind: what the request names ends the other, and it may
-// not name both.
+// encryption keeps the two kinds of server-side encryption exclusive. If attrs
+// enables one kind, it disables the other. If attrs enables both, it returns an
+// error.
 func (set *settings) encryption(attrs []pair) *apiError {
 	var kms, managed bool
 	for _, a := range attrs {
@@ -213,7 +216,7 @@ func (set *settings) scope(q *queue, v string, creating bool, now int64) *apiErr
 	return nil
 }
 
-// inForce says whether IDs are unique per group now.
+// inForce reports whether the deduplication scope at time now is messageGroup.
 func (set *settings) inForce(now int64) bool {
 	if now >= set.wantedAt {
 		return set.wanted
@@ -221,8 +224,9 @@ func (set *settings) inForce(now int64) bool {
 	return set.scoped
 }
 
-// setRedrive takes a redrive policy (SQS-F-34). The target is given by its ARN
-// and must be there, of the same type, and must allow the source.
+// setRedrive validates a RedrivePolicy and stores it in set (SQS-F-34). The
+// dead-letter queue must exist, must be of the same type as q, and must allow q
+// as a source.
 func (s *Server) setRedrive(q *queue, set *settings, v string) *apiError {
 	if v == "" {
 		set.redrive, set.target, set.maxReceives = "", "", 0
@@ -241,7 +245,7 @@ func (s *Server) setRedrive(q *queue, set *settings, v string) *apiError {
 	case p.Max == nil:
 		return bad("Redrive policy does not contain mandatory attribute: maxReceiveCount.")
 	}
-	n, err := strconv.Atoi(strings.Trim(string(p.Max), `"`)) // both 3 and "3" are taken
+	n, err := strconv.Atoi(strings.Trim(string(p.Max), `"`)) // SQS accepts both 3 and "3"
 	if err != nil || n < 1 || n > 1000 {
 		return bad("Invalid value for maxReceiveCount: " + strings.Trim(string(p.Max), `"`) + ", valid values are from 1 to 1000 both inclusive.")
 	}
@@ -266,10 +270,11 @@ func (s *Server) setRedrive(q *queue, set *settings, v string) *apiError {
 	return nil
 }
 
-// allowPolicy says which queues may name this one as their dead-letter queue.
+// allowPolicy is a parsed RedriveAllowPolicy: it lists the queues that may use
+// this queue as their dead-letter queue.
 type allowPolicy struct {
 	denyAll bool
-	only    []string // ARNs; nil for all
+	only    []string // the ARNs of the allowed queues; nil allows all
 }
 
 func (a *allowPolicy) permits(arn string) bool {
@@ -313,8 +318,9 @@ func (set *settings) setAllow(v string) *apiError {
 	return nil
 }
 
-// readable lists the attributes of a queue in the order in which they are
-// answered. Those that have no value aren't answered (SQS-F-66).
+// readable calls yield with each attribute of the queue, in the order of a
+// GetQueueAttributes response. It omits attributes that have no value
+// (SQS-F-66).
 func (q *queue) readable(yield func(name, value string)) {
 	n := func(name string, v int) { yield(name, strconv.Itoa(v)) }
 	sec := func(name string, d time.Duration) { n(name, int(d/time.Second)) }

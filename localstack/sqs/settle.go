@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// find resolves a receipt handle. m is nil for a message that is gone; current
-// says that the handle is of the latest receive.
+// find decodes a receipt handle and returns its message. m is nil if the
+// message is no longer in the queue.
 func (q *queue) find(t text) (m *message, h handle, err *apiError) {
 	if !t.set {
 		return nil, h, missing("ReceiptHandle")
@@ -24,7 +24,7 @@ func expiredHandle(t text) *apiError {
 	return invalidValue(t.s, "ReceiptHandle", "The receipt handle has expired.")
 }
 
-// delete removes the message of a handle.
+// delete executes DeleteMessage for one receipt handle.
 func (q *queue) delete(e *entry, now int64) *apiError {
 	m, h, err := q.find(e.handle)
 	switch {
@@ -41,12 +41,14 @@ func (q *queue) delete(e *entry, now int64) *apiError {
 	case !m.current(h) && q.server.staleDeletesIgnored:
 		return nil // SQS-F-23
 	}
-	q.bury(m, now) // also one whose lease ended (SQS-F-21), or that another receiver holds (SQS-F-24)
+	q.bury(m, now) // even if its lease has ended (SQS-F-21) or another receiver holds it (SQS-F-24)
 	q.mayDuplicate(m, now)
 	return nil
 }
 
-// bury drops a message of which handles may still come.
+// bury drops a message that has been received. If a FIFO message's visibility
+// was changed, it records a tombstone, because clients may still send its
+// handle.
 func (q *queue) bury(m *message, now int64) {
 	if q.fifo && m.visibleAt != m.leaseEnds {
 		q.tombs.add(m, now)
@@ -54,8 +56,8 @@ func (q *queue) bury(m *message, now int64) {
 	q.drop(m)
 }
 
-// lapsed says whether the lease that a handle was given with is over, of a
-// message that is gone.
+// lapsed reports whether the lease of a deleted message would have ended by
+// now.
 func (q *queue) lapsed(h handle, now int64) bool {
 	if at, ok := q.tombs.ends[h.message]; ok {
 		return at <= now
@@ -84,8 +86,8 @@ func (q *queue) changeVisibility(e *entry, now int64) *apiError {
 	case time.Duration(now-m.takenAt).Truncate(time.Second)+d > maxLease:
 		return invalidValue(fmt.Sprint(v.n), "VisibilityTimeout", "Total VisibilityTimeout for the message is beyond the limit [43200 seconds]") // SQS-F-73
 	}
-	// A standard queue takes every handle of the message (SQS-F-57), also when no
-	// lease is held (SQS-F-19).
+	// A standard queue accepts any handle of the message (SQS-F-57), even if
+	// the message is not in flight (SQS-F-19).
 	m.visibleAt = now + int64(d)
 	switch {
 	case m.state == inFlight && d == 0:

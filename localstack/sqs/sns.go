@@ -12,13 +12,15 @@ import (
 	"github.com/onceline/onceline/localstack/fault"
 )
 
-// The API versions by which a request of the query protocol names its service.
+// The values of the Version parameter. In the query protocol, the version shows
+// whether a request is for SNS or STS.
 const (
 	snsVersion = "2010-03-31"
 	stsVersion = "2011-06-15"
 )
 
-// queryOperations are the operations of SNS and STS. Each runs under the server's lock.
+// queryOperations maps each supported SNS and STS action to its handler. The
+// caller of a handler must hold the server's lock.
 var queryOperations = map[string]func(*Server, *request) (elements, *apiError){
 	"CreateTopic":               (*Server).createTopic,
 	"DeleteTopic":               (*Server).deleteTopic,
@@ -43,7 +45,7 @@ var queryOperations = map[string]func(*Server, *request) (elements, *apiError){
 
 // decodeQuery sets r.form if the body is a request to SNS or STS.
 func (r *request) decodeQuery(body string) {
-	form, _ := url.ParseQuery(body) // a garbled parameter is a missing one
+	form, _ := url.ParseQuery(body) // a parameter that can't be parsed counts as missing
 	if v := form.Get("Version"); v == snsVersion || v == stsVersion {
 		r.form, r.op = form, form.Get("Action")
 		topic := r.topicARN()
@@ -55,7 +57,7 @@ func (r *request) topicARN() string {
 	return cmp.Or(r.form.Get("TopicArn"), r.form.Get("TargetArn"), r.form.Get("ResourceArn"))
 }
 
-// class returns the class of faults that match the request.
+// class returns the request's operation class, by which faults select it.
 func (r *request) class() fault.Op {
 	switch {
 	case r.form == nil:
@@ -89,8 +91,9 @@ func listingPage(r *request, name string, items elements) (elements, *apiError) 
 	return append(parent(name, items[:snsPageSize]), fields("NextToken", itoa(first+snsPageSize))...), nil
 }
 
-// members returns the parameters of each item of a list or map, whose names are
-// PREFIX.1.NAME, PREFIX.2.NAME and so on. An item that is one value has the name "".
+// members returns the items of a list or map parameter, which the form encodes
+// as PREFIX.1.NAME, PREFIX.2.NAME and so on. Each item maps NAME to its value.
+// If an item is a single value, its NAME is "".
 func members(form url.Values, prefix string) (items []url.Values) {
 	byNumber := map[string]url.Values{}
 	for key, values := range form {
@@ -130,7 +133,8 @@ func parent(name string, children elements) elements {
 	return elements{{XMLName: xml.Name{Local: name}, Children: children}}
 }
 
-// fields returns an element for each pair of a name and a text.
+// fields returns one text element for each name and text in pairs, which
+// alternate.
 func fields(pairs ...string) (es elements) {
 	for pair := range slices.Chunk(pairs, 2) {
 		es = append(es, element{XMLName: xml.Name{Local: pair[0]}, Text: pair[1]})
@@ -147,7 +151,7 @@ func attributesElement(attrs map[string]string) elements {
 }
 
 func appendXML(b []byte, root string, children elements) []byte {
-	text, _ := xml.Marshal(element{XMLName: xml.Name{Space: "http://sns.amazonaws.com/doc/" + snsVersion + "/", Local: root}, Children: children}) // has only text
+	text, _ := xml.Marshal(element{XMLName: xml.Name{Space: "http://sns.amazonaws.com/doc/" + snsVersion + "/", Local: root}, Children: children}) // can't fail, because the elements hold only text
 	return append(b, text...)
 }
 
@@ -165,7 +169,7 @@ func (s *Server) applyQuery(c *call, r *request, b []byte) ([]byte, *apiError) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !c.alive() {
-		return b, nil // Restart ended it before it was applied
+		return b, nil // the connection was closed, for example by Restart, so don't apply the request
 	}
 	r.done = 1
 	result, err := op(s, r)
@@ -175,7 +179,8 @@ func (s *Server) applyQuery(c *call, r *request, b []byte) ([]byte, *apiError) {
 	return appendXML(b, r.op+"Response", append(parent(r.op+"Result", result), parent("ResponseMetadata", fields("RequestId", newID()))...)), nil
 }
 
-// snsCodes has the SNS form of the errors that the two services share, such as injected ones.
+// snsCodes maps SQS error codes to their SNS equivalents. Code that both
+// services share, such as fault injection, returns the SQS form.
 var snsCodes = map[string]apiError{
 	"AccessDenied":              {status: http.StatusForbidden, code: "AuthorizationError"},
 	"RequestThrottled":          {status: http.StatusTooManyRequests, code: "Throttled"},

@@ -124,8 +124,9 @@ func parseFilterKey(key string, value any, path []string) (filter, error) {
 
 var operators = []string{"anything-but", "cidr", "equals-ignore-case", "exists", "numeric", "prefix", "suffix", "wildcard"}
 
-// isRule reports whether an item of a list is a value or an operator. If one is, $or is an
-// ordinary key.
+// isRule reports whether an item of a list is a value or an operator, rather
+// than a nested policy. If any item under "$or" is a rule, "$or" is an ordinary
+// key.
 func isRule(item any) bool {
 	object, ok := item.(map[string]any)
 	return !ok || slices.ContainsFunc(operators, func(name string) bool { _, has := object[name]; return has })
@@ -252,16 +253,19 @@ func parseNumeric(operand any) (func(any) bool, error) {
 	}, nil
 }
 
-// isNested reports whether f has a key inside another, which only a body can have.
+// isNested reports whether f has nested keys, which are valid only in a filter
+// on the message body.
 func (f filter) isNested() bool {
 	return slices.ContainsFunc(slices.Concat(f...), func(c condition) bool { return len(c.path) > 1 })
 }
 
-// properties holds the values that a filter sees of a message, by their keys joined with dots.
+// properties holds the values of a message that a filter can test. The keys of
+// nested values are joined with dots.
 type properties map[string][]any
 
-// accepts applies f. A message without any property matches no policy, even one with
-// "exists": false (SQS-F-706).
+// accepts reports whether a message with the properties p passes the filter. A
+// message without any property matches no policy, even one with "exists": false
+// (SQS-F-706).
 func (f filter) accepts(p properties) bool {
 	return len(p) > 0 && slices.ContainsFunc(f, func(conditions []condition) bool {
 		return !slices.ContainsFunc(conditions, func(c condition) bool {
@@ -287,7 +291,8 @@ func (p properties) add(key string, value any) {
 	}
 }
 
-// bodyProperties returns no properties unless body is a JSON object.
+// bodyProperties returns the properties of a JSON message body. It returns none
+// if body is not a JSON object.
 func bodyProperties(body string) properties {
 	var doc map[string]any
 	_ = json.Unmarshal([]byte(body), &doc)
@@ -298,7 +303,8 @@ func bodyProperties(body string) properties {
 	return p
 }
 
-// attributeProperties ignores binary attributes.
+// attributeProperties returns the properties of a message's attributes. It
+// ignores binary attributes.
 func attributeProperties(attrs []attribute) properties {
 	p := properties{}
 	for _, a := range attrs {
@@ -308,7 +314,7 @@ func attributeProperties(attrs []attribute) properties {
 		case a.kind == "String.Array" && json.Unmarshal([]byte(a.value), &items) == nil:
 			p.add(a.name, items)
 		case strings.HasPrefix(a.kind, "Number"):
-			n, _ := strconv.ParseFloat(a.value, 64) // check has validated it
+			n, _ := strconv.ParseFloat(a.value, 64) // attribute.check has validated the number
 			p.add(a.name, n)
 		default:
 			p.add(a.name, a.value)

@@ -18,7 +18,7 @@ import (
 type notification struct {
 	entry   // the message that a queue gets with raw delivery
 	subject string
-	err     *apiError // why it is invalid
+	err     *apiError // set if the parameters are invalid
 }
 
 func optional(form url.Values, name string) text {
@@ -45,7 +45,7 @@ func readNotification(form url.Values) *notification {
 	for _, m := range members(form, "MessageAttributes.entry") {
 		a := attribute{name: m.Get("Name"), kind: m.Get("Value.DataType"), value: m.Get("Value.StringValue"), set: true}
 		if a.binary = m.Has("Value.BinaryValue"); a.binary {
-			value, _ := base64.StdEncoding.DecodeString(m.Get("Value.BinaryValue")) // check refuses an empty one
+			value, _ := base64.StdEncoding.DecodeString(m.Get("Value.BinaryValue")) // invalid base64 may give an empty value, which check refuses
 			a.value = string(value)
 		}
 		if err := a.check(); err != nil {
@@ -64,7 +64,8 @@ func validSubject(s string) bool {
 	return s != "" && utf8.RuneCountInString(s) <= 100 && !strings.ContainsFunc(s, unicode.IsControl)
 }
 
-// maxSize returns the limit of a message and of a batch (SQS-F-602).
+// maxSize returns the size limit in bytes for one message, and for a whole
+// batch (SQS-F-602).
 func (t *topic) maxSize() int {
 	n, _ := strconv.Atoi(t.attrs["MaximumMessageSize"])
 	return cmp.Or(n, 256<<10)
@@ -179,7 +180,7 @@ func (sub *subscription) envelope(n *notification, sequence string, now int64) s
 	for _, a := range n.attrs {
 		doc.MessageAttributes[a.name] = value{a.kind, choose(a.binary, base64.StdEncoding.EncodeToString([]byte(a.value)), a.value)}
 	}
-	text, _ := json.Marshal(doc) // has only strings
+	text, _ := json.Marshal(doc) // can't fail, because doc holds only strings
 	return string(text)
 }
 
@@ -191,7 +192,8 @@ func (t *topic) publishOne(r *request) (elements, *apiError) {
 	return t.publish(n, r.trace), nil
 }
 
-// publishBatch refuses the whole batch if one entry is invalid (SQS-F-704).
+// publishBatch executes PublishBatch. If one entry is invalid, it refuses the
+// whole batch (SQS-F-704).
 func (t *topic) publishBatch(r *request) (elements, *apiError) {
 	var batch []*notification
 	size := 0

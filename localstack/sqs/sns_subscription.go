@@ -9,11 +9,12 @@ import (
 	"strings"
 )
 
-// subscription delivers a topic's messages to a queue. The server's lock guards it.
+// subscription delivers a topic's messages to a queue. The server's lock guards
+// it, and must be held to call its methods.
 type subscription struct {
 	topic     *topic
 	arn       string
-	queue     string // ARN
+	queue     string // the subscribed queue's ARN
 	principal string // the ARN of the caller that subscribed
 	subscriptionSettings
 }
@@ -130,7 +131,8 @@ func (t *topic) subscribe(r *request) (elements, *apiError) {
 	return fields("SubscriptionArn", old.arn), nil
 }
 
-// describe returns the names and values of the fields that a listing has.
+// describe returns the subscription's fields in a ListSubscriptions response,
+// as alternating names and values.
 func (sub *subscription) describe() []string {
 	return []string{"SubscriptionArn", sub.arn, "TopicArn", sub.topic.arn, "Owner", sub.topic.scope.account, "Protocol", "sqs", "Endpoint", sub.queue}
 }
@@ -165,7 +167,7 @@ func (s *Server) subscriptionOf(r *request) (*subscription, *apiError) {
 	return nil, snsError(http.StatusNotFound, "NotFound", "Subscription does not exist")
 }
 
-// unsubscribe succeeds if the subscription doesn't exist.
+// unsubscribe deletes a subscription. A missing subscription is not an error.
 func (s *Server) unsubscribe(r *request) (elements, *apiError) {
 	sub, err := s.subscriptionOf(r)
 	if err == nil {

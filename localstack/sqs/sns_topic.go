@@ -10,7 +10,8 @@ import (
 	"strings"
 )
 
-// topic is an SNS topic. The server's lock guards it.
+// topic is an SNS topic. The server's lock guards it, and must be held to call
+// its methods.
 type topic struct {
 	server        *Server
 	scope         scope
@@ -45,7 +46,8 @@ func onTopic(op func(*topic, *request) (elements, *apiError)) func(*Server, *req
 	}
 }
 
-// createTopic creates a topic, or returns the one that has the same attributes (SQS-F-600).
+// createTopic creates a topic. If the topic already exists with the same
+// attributes and tags, it returns that topic's ARN (SQS-F-600).
 func (s *Server) createTopic(r *request) (elements, *apiError) {
 	name, attrs := r.form.Get("Name"), requestedAttributes(r.form)
 	fifo, _ := parseBool(attrs["FifoTopic"])
@@ -92,7 +94,7 @@ func (t *topic) set(name, value string) *apiError {
 		valid = t.fifo && (value == "Topic" || value == "MessageGroup")
 	case "DisplayName", "Policy", "DeliveryPolicy", "KmsMasterKeyId", "SignatureVersion", "TracingConfig": // stored, without effect
 	default:
-		valid = strings.Contains(name, "Feedback") // the settings of delivery logs are only stored too
+		valid = strings.Contains(name, "Feedback") // delivery log settings are also stored without effect
 	}
 	if !valid {
 		return badParameter("Attributes Reason: %s can't be %q on this topic", name, value)
@@ -104,7 +106,8 @@ func (t *topic) set(name, value string) *apiError {
 // groupScope reports whether a FIFO topic is in high-throughput mode.
 func (t *topic) groupScope() bool { return t.attrs["FifoThroughputScope"] == "MessageGroup" }
 
-// The defaults of a topic's policies (SQS-F-707). The access policy takes the topic's ARN and account.
+// The defaults of a topic's policies (SQS-F-707). defaultTopicPolicy is a
+// format string for the topic's ARN and account.
 const (
 	defaultTopicPolicy = `{"Version":"2008-10-17","Id":"__default_policy_ID","Statement":[{"Sid":"__default_statement_ID","Effect":"Allow","Principal":{"AWS":"*"},` +
 		`"Action":["SNS:GetTopicAttributes","SNS:SetTopicAttributes","SNS:AddPermission","SNS:RemovePermission","SNS:DeleteTopic","SNS:Subscribe","SNS:ListSubscriptionsByTopic","SNS:Publish"],` +
@@ -133,7 +136,8 @@ func (t *topic) setAttribute(r *request) (elements, *apiError) {
 	return nil, t.set(r.form.Get("AttributeName"), r.form.Get("AttributeValue"))
 }
 
-// deleteTopic also deletes the subscriptions. A missing topic is not an error.
+// deleteTopic deletes a topic and its subscriptions. A missing topic is not an
+// error.
 func (s *Server) deleteTopic(r *request) (elements, *apiError) {
 	if !r.scope.hasTopicARN(r.topicARN()) {
 		return nil, badParameter("TopicArn")

@@ -8,19 +8,20 @@ import (
 	"github.com/onceline/onceline/localstack/clock"
 )
 
-// moveTask moves the messages of a dead-letter queue back (SQS-F-37, SQS-F-62).
+// moveTask is a message move task (StartMessageMoveTask), which redrives the
+// messages of a dead-letter queue (SQS-F-37, SQS-F-62).
 type moveTask struct {
 	id          string
 	source      *queue
-	destination string // ARN; "" for the queue that each message came from
-	rate        int    // messages in a second, 0 for as many as there are
+	destination string // the destination's ARN; "" returns each message to its source queue
+	rate        int    // messages per second; 0 means no limit
 	status      string
 	failed      string
 	started     int64
 	moved       int
 	toMove      int
 	timer       *clock.Timer
-	last        uint64 // uid of the last message that was there at the start
+	last        uint64 // the uid of the newest message when the task started; later messages are not moved
 }
 
 const (
@@ -37,7 +38,7 @@ type taskHandle struct {
 }
 
 func (t *moveTask) handle() string {
-	b, _ := json.Marshal(taskHandle{t.id, t.source.arn}) // two strings: it can't fail
+	b, _ := json.Marshal(taskHandle{t.id, t.source.arn}) // can't fail, because both fields are strings
 	return base64.StdEncoding.EncodeToString(b)
 }
 
@@ -88,7 +89,8 @@ func (s *Server) startTask(r *request) (*moveTask, *apiError) {
 	return t, nil
 }
 
-// step moves what may be moved now, and comes again in a second if there is more.
+// step moves as many of the task's messages as its rate allows. If more remain,
+// it schedules itself to run again in a second.
 func (s *Server) step(t *moveTask) {
 	now := s.now()
 	q := t.source
@@ -123,7 +125,9 @@ func (s *Server) step(t *moveTask) {
 	q.after(now)
 }
 
-// redrive moves one message. It counts as new from then on (SQS-F-37).
+// redrive moves one message to its destination, where it counts as a new
+// message (SQS-F-37). If there is no such queue, it sets t.failed and returns
+// false.
 func (s *Server) redrive(t *moveTask, m *message, now int64) bool {
 	arn := t.destination
 	if arn == "" {

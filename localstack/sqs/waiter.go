@@ -2,12 +2,12 @@ package sqs
 
 import "time"
 
-// waiter is a long poll that found nothing yet. Its fields are guarded by the
-// server's lock.
+// waiter is a long poll that is waiting for messages. The server's lock guards
+// its fields.
 type waiter struct {
-	wake    chan struct{} // holds one wake-up
+	wake    chan struct{} // has a buffer of one, so that waking never blocks
 	woken   bool
-	expired bool // its time is over
+	expired bool // WaitTimeSeconds has passed
 }
 
 func (w *waiter) rouse() {
@@ -17,18 +17,20 @@ func (w *waiter) rouse() {
 	}
 }
 
-// join lines a long poll up.
+// join adds a long poll to the end of the queue's waiters.
 func (q *queue) join() *waiter {
 	w := &waiter{wake: make(chan struct{}, 1)}
 	q.waiters = append(q.waiters, w)
 	return w
 }
 
-// rest lines a poll that was woken in vain up again, in its old place.
+// rest lets the waiter be woken again. The waiter keeps its position among the
+// queue's waiters.
 func (w *waiter) rest() { w.woken = false }
 
-// leave takes a long poll out. Whoever was woken for messages and leaves without
-// them must call after, which wakes the next.
+// leave removes a long poll from the queue's waiters. If the poll was woken but
+// took no messages, the caller must then call notifyWaiters, so that the next
+// poll is woken instead.
 func (q *queue) leave(w *waiter) {
 	for i, o := range q.waiters {
 		if o == w {
@@ -40,9 +42,10 @@ func (q *queue) leave(w *waiter) {
 	}
 }
 
-// after is called at the end of whatever changed the queue: it wakes the first
-// long poll if there is something for it, and has the clock ring when the next
-// hidden message shows (SQS-F-42).
+// after must be called after each change to the queue. If a message is
+// receivable, it wakes the first sleeping long poll. While any poll waits, it
+// also keeps a timer set for the time when the next hidden message becomes
+// visible (SQS-F-42).
 func (q *queue) after(now int64) {
 	if len(q.waiters) == 0 {
 		if q.alarm != nil {
@@ -64,7 +67,7 @@ func (q *queue) after(now int64) {
 	case next == nil:
 		return
 	case q.alarm != nil && q.alarmAt <= next.visibleAt:
-		return // it rings early, and is set again then
+		return // the timer fires earlier, and is set again then
 	case q.alarm != nil:
 		q.alarm.Stop()
 	}
@@ -72,7 +75,8 @@ func (q *queue) after(now int64) {
 	q.alarm = q.server.clock.AfterFunc(time.Duration(next.visibleAt-now), q.ring)
 }
 
-// ring is the clock's call.
+// ring is the callback of the queue's timer. Unlike the other methods of queue,
+// it takes the server's lock itself.
 func (q *queue) ring() {
 	s := q.server
 	s.mu.Lock()

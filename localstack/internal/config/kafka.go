@@ -18,10 +18,10 @@ type Kafka struct {
 	Password     string
 	SyncWrites   bool
 	Advertise    []string // the proxies' host:port, one for each broker
-	Ports        []int    // where a child listens; nil until its first start
+	Ports        []int    // the ports that a child process listens on; nil until its first start
 
-	// Setup gets a *kgo.Client. Naming that type here would link Kafka's SDK into programs
-	// that only start NATS.
+	// Setup creates the initial topics. Its client is a *kgo.Client, but naming
+	// that type here would link Kafka's SDK into programs that only start NATS.
 	Setup func(ctx context.Context, client any) error `json:"-"`
 
 	Host, AdvertisedHost string

@@ -18,7 +18,7 @@ type NATS struct {
 	Advertise  string // the proxy's host:port
 	Port       int    // 0 until the first start has chosen one
 
-	Setup                *NATSSetup `json:"-"` // a pointer keeps the struct comparable, as released
+	Setup                *NATSSetup `json:"-"` // a pointer, because the released localstack.NATSOption exposes this struct as comparable
 	Host, AdvertisedHost string
 
 	DataDir   string
@@ -34,15 +34,16 @@ type NATSSetup func(context.Context, *nats.Conn) error
 // NATSOption changes how NATS is run.
 type NATSOption func(*NATS)
 
-// NATSNodeName is the name by which a child runs one node of a cluster.
+// NATSNodeName is the name that makes a child process run one node of a
+// cluster. See subprocess.Run.
 const NATSNodeName = "nats-node"
 
 // NATSNode holds the settings of one node of a cluster, for its child process.
 type NATSNode struct {
 	NATS
 	Name    string
-	Client  int   // its port for clients
-	Inner   int   // its port for other nodes
-	Routes  []int // the ports by which all nodes reach each other
+	Client  int   // the node's port for clients
+	Inner   int   // the port on which the node listens for other nodes
+	Routes  []int // for each node, the port that the other nodes connect to
 	Cluster int   // this node's index in Routes
 }

@@ -48,7 +48,7 @@ type Core struct {
 	Tracer     proxy.Tracer
 	CheckAPI   func(api string) error
 	Proxies    []*proxy.Proxy
-	Mesh       *proxy.Mesh // between the nodes of a cluster; nil for none
+	Mesh       *proxy.Mesh // the proxies between the nodes of a cluster; may be nil
 	Backend    Backend
 	Setup      func(context.Context) error // runs in Open and Reset, before clients can connect; may be nil
 
@@ -57,7 +57,7 @@ type Core struct {
 	Dir     string
 	tempDir bool // Dir is temporary, and Close removes it
 
-	mu     sync.Mutex // one lifecycle call at a time
+	mu     sync.Mutex // serialises lifecycle calls, such as Restart and Close
 	closed bool
 	broken error // the error of a failed restart
 
@@ -88,8 +88,8 @@ func (e *Core) Open(ctx context.Context, dir string) error {
 	return nil
 }
 
-// Listen opens one proxy per node, on consecutive ports from port on, or on free ports
-// if it is 0. On error it closes the emulator.
+// Listen opens one proxy per node. The proxies use consecutive ports starting
+// at port, or free ports if port is 0. On error it closes the emulator.
 func (e *Core) Listen(at proxy.Place, port, nodes int, dial func(node int, client net.Addr) (net.Conn, error), serve func(*proxy.Link)) error {
 	for n := range nodes {
 		p, err := at.NewProxy(port, func(client net.Addr) (net.Conn, error) { return dial(n, client) }, serve)
@@ -140,10 +140,11 @@ func (e *Core) DirectURL() string {
 	return e.URL()
 }
 
-// Versions returns the versions of what runs, by component.
+// Versions returns the version of each component.
 func (e *Core) Versions() map[string]string { return maps.Clone(e.Components) }
 
-// Inject activates a fault until it is used up or removed.
+// Inject activates a fault until it has matched Fault.Times requests or is
+// removed.
 func (e *Core) Inject(f fault.Fault) *fault.Injection {
 	var err error
 	if f.API != "" {
@@ -155,7 +156,7 @@ func (e *Core) Inject(f fault.Fault) *fault.Injection {
 	return e.Faults.Inject(f, err)
 }
 
-// Trace calls f with a line for each request from now on; nil ends it.
+// Trace calls f with a line for each later request. A nil f ends the trace.
 func (e *Core) Trace(f func(line string)) { e.Tracer.Set(f) }
 
 // Freeze holds back all bytes on all connections, in both directions.
@@ -164,7 +165,8 @@ func (e *Core) Freeze() { e.Each(func(p *proxy.Proxy) { p.Gate.Close() }) }
 // Thaw ends Freeze.
 func (e *Core) Thaw() { e.Each(func(p *proxy.Proxy) { p.Gate.Open() }) }
 
-// Slow slows down all connections, until it is called again.
+// Slow adds latency or a bandwidth limit to all connections. The zero Slowness
+// restores full speed.
 func (e *Core) Slow(s fault.Slowness) { e.Each(func(p *proxy.Proxy) { p.Gate.SlowDown(s) }) }
 
 // Disconnect closes all client connections and returns how many there were.
@@ -191,7 +193,8 @@ func (e *Core) Lock() error {
 // Unlock ends a successful Lock.
 func (e *Core) Unlock() { e.mu.Unlock() }
 
-// AtNode runs do under the lock, if the cluster has a node n.
+// AtNode calls do while it excludes other lifecycle calls. It returns an error
+// instead if the cluster has no node n, or if [Core.Lock] fails.
 func (e *Core) AtNode(n int, do func() error) error {
 	if err := e.Lock(); err != nil {
 		return err
@@ -244,8 +247,9 @@ func (e *Core) Kill(ctx context.Context) error {
 	return e.again(ctx, "kill", err, nil)
 }
 
-// Reset stops the broker, deletes its data and faults, and starts it again. forget, if
-// not nil, runs while the broker is down.
+// Reset stops the broker, deletes its data and faults, and starts it again. If
+// forget is not nil, Reset calls it while the broker is down, so that the
+// caller can clear its own state.
 func (e *Core) Reset(ctx context.Context, forget func()) error {
 	if err := e.Lock(); err != nil {
 		return err
@@ -272,7 +276,8 @@ func (e *Core) Reset(ctx context.Context, forget func()) error {
 	return e.again(ctx, "reset", err, e.Setup)
 }
 
-// SetupFaults calls f with the broker's faults now, and again after each Reset.
+// SetupFaults calls f with the broker's fault set now, and again after each
+// Reset.
 func (e *Core) SetupFaults(f func(*fault.Set)) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -280,7 +285,8 @@ func (e *Core) SetupFaults(f func(*fault.Set)) {
 	f(&e.Faults)
 }
 
-// freezeForKill closes all gates. thaw reopens those that were open before.
+// freezeForKill freezes the traffic of all proxies. thaw undoes that, except
+// for proxies that were already frozen.
 func (e *Core) freezeForKill() (thaw func()) {
 	var shut []*proxy.Proxy
 	e.Each(func(p *proxy.Proxy) {
@@ -295,7 +301,10 @@ func (e *Core) freezeForKill() (thaw func()) {
 	}
 }
 
-// again restarts the backend, unless stopping it failed with err.
+// again starts the backend after a stop, calls setup if it is not nil, and
+// admits clients. err is the result of the stop. If the stop or a later step
+// failed, it marks the emulator as broken. what names the operation in the
+// error.
 func (e *Core) again(ctx context.Context, what string, err error, setup func(context.Context) error) error {
 	if err == nil {
 		err = e.startBackend(ctx)

@@ -6,9 +6,11 @@ import (
 	"path/filepath"
 )
 
-// copyAside copies a directory that is in use to a new sibling directory. It skips files
-// that vanish meanwhile, as they would after a crash. The files that a broker writes late
-// are usually small, so it reads all small files before it writes any.
+// copyAside copies a directory that a running broker uses to a new sibling
+// directory, and returns that directory. It skips files that are deleted during
+// the copy. It reads all small files before it writes any, to capture them as
+// early as possible: the files that a broker writes with a delay are usually
+// small.
 func copyAside(dir string) (string, error) {
 	const small = 64 << 10
 	var folders, large []string

@@ -61,9 +61,9 @@ func urlOf(name, address string) string {
 	return name + "://" + address + suffix.remote
 }
 
-// cloudURLs has the URL suffixes of the cloud emulators. On a host other than loopback,
-// the adapters would otherwise assume the real service, use TLS and search for the
-// machine's credentials.
+// cloudURLs has the URL suffixes of the cloud emulators. A host other than
+// loopback needs extra parameters. Without them, the adapters would assume the
+// real service, use TLS and search for the machine's credentials.
 var cloudURLs = map[string]struct{ loopback, remote string }{
 	SQSName:        {"/?anonymous=true", "/?anonymous=true&tls=false"},
 	PubSubName:     {"/" + Project, "/" + Project + "?plaintext=true"},

@@ -23,15 +23,16 @@ type Model interface {
 	Faults() *fault.Set
 	Clock() *clock.Clock
 	Entities() []entity.Info
-	// Restart ends all connections and loses what the vendor's broker would lose
-	// in a clean stop and start, or in a crash.
+	// Restart closes all connections, and discards the data that the vendor's
+	// broker would lose. kill selects a crash instead of a clean restart.
 	Restart(kill bool)
 	// Close ends Serve and waits for all goroutines.
 	Close(ctx context.Context) error
 }
 
-// Modelled is the emulator that wraps a [Model]. Its data is in memory. Durable data
-// survives Restart and Kill, and nothing survives Close.
+// Modelled runs a [Model] behind a stable address, and implements
+// localstack.Emulator for it. Its data is in memory. Durable data survives
+// Restart and Kill, and nothing survives Close.
 type Modelled struct {
 	name, address, url string
 	versions           map[string]string
@@ -40,21 +41,22 @@ type Modelled struct {
 	front              *proxy.Listener
 	trace              *proxy.Tracer
 
-	mu     sync.Mutex // one lifecycle call at a time
+	mu     sync.Mutex // serialises lifecycle calls, such as Restart and Close
 	closed bool
 
 	setupFaults func(*fault.Set) // may be nil; guarded by mu
 }
 
-// running is a model from its start until Close or Reset.
+// running is a Model that is serving clients, from its start until Close or
+// Reset.
 type running struct {
 	Model
 	listener net.Listener
 	served   chan error // the result of Serve
 }
 
-// Serve runs a [Model] that listens at at. build returns a new Model, now and at each
-// Reset.
+// Serve creates a [Model] with build, and serves it on the host and ports given
+// by at. Each Reset calls build again to replace the Model.
 func Serve(name string, build func() (Model, error), trace *proxy.Tracer, versions map[string]string, at proxy.Place) (*Modelled, error) {
 	m, err := build()
 	if err != nil {
@@ -86,7 +88,7 @@ func (e *Modelled) run(m Model) {
 	e.front.Resume()
 }
 
-// stop closes the model and waits for its end.
+// stop closes the Model and waits for its Serve method to return.
 func (r *running) stop(ctx context.Context) error {
 	err := errors.Join(r.Close(ctx), r.listener.Close())
 	select {
@@ -123,7 +125,8 @@ func (e *Modelled) Reset(ctx context.Context) error {
 	return err
 }
 
-// SetupFaults calls f with the broker's faults now, and again after each Reset.
+// SetupFaults calls f with the broker's fault set now, and again after each
+// Reset.
 func (e *Modelled) SetupFaults(f func(*fault.Set)) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -166,17 +169,18 @@ func (e *Modelled) Advance(d time.Duration) { e.current.Load().Clock().Advance(d
 // Skew sets the broker's clock ahead by d, or back if d is negative.
 func (e *Modelled) Skew(d time.Duration) { e.current.Load().Clock().Skew(d) }
 
-// Inject activates a fault until it is used up or removed.
+// Inject activates a fault until it has matched Fault.Times requests or is
+// removed.
 func (e *Modelled) Inject(f fault.Fault) *fault.Injection {
 	if picky, ok := e.current.Load().Model.(interface {
 		Inject(fault.Fault) *fault.Injection
 	}); ok {
-		return picky.Inject(f) // the broker rejects the faults that it doesn't support
+		return picky.Inject(f) // a broker with its own Inject method rejects the faults that it doesn't support
 	}
 	return e.current.Load().Faults().Inject(f, nil)
 }
 
-// Trace calls f with a line for each request from now on; nil ends it.
+// Trace calls f with a line for each later request. A nil f ends the trace.
 func (e *Modelled) Trace(f func(line string)) { e.trace.Set(f) }
 
 // Freeze holds back all bytes on all connections, in both directions.
@@ -185,7 +189,8 @@ func (e *Modelled) Freeze() { e.front.Gate.Close() }
 // Thaw ends Freeze.
 func (e *Modelled) Thaw() { e.front.Gate.Open() }
 
-// Slow slows down all connections, until it is called again.
+// Slow adds latency or a bandwidth limit to all connections. The zero Slowness
+// restores full speed.
 func (e *Modelled) Slow(s fault.Slowness) { e.front.Gate.SlowDown(s) }
 
 // Disconnect closes all client connections and returns how many there were.

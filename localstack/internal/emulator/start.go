@@ -5,7 +5,8 @@ import (
 	"regexp"
 )
 
-// portTaken matches how the servers report that another program has their port.
+// portTaken matches the errors with which servers report that their port is
+// already in use.
 var portTaken = regexp.MustCompile(`(?i)address already in use|eaddrinuse|is in use by another|already a epmd running`)
 
 // startAttempts limits how often a backend is started if its ports keep being taken.

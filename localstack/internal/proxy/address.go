@@ -17,15 +17,16 @@ func Free(port int) bool {
 // Loopback returns the address of a port of 127.0.0.1.
 func Loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
-// Place is where an emulator listens.
+// Place describes the network, host and ports on which an emulator listens.
 type Place struct {
 	Network   *memnet.Network // nil means TCP
-	Host      string          // to listen on; "" means 127.0.0.1
-	Advertise string          // the host that clients are given; "" means Host
-	Ports     []int           // none, or 0, means a free one
+	Host      string          // the host to listen on; "" means 127.0.0.1
+	Advertise string          // the host that is advertised to clients; "" means Host
+	Ports     []int           // an empty list or port 0 selects a free port
 }
 
-// Listen opens a port. The listener's address is the one for clients.
+// Listen opens a port at this place. The listener's Addr method returns the
+// address to advertise to clients.
 func (at Place) Listen(port int) (net.Listener, error) {
 	if at.Network != nil {
 		return at.Network.Listen("tcp", Loopback(port))
@@ -42,7 +43,8 @@ func (at Place) Listen(port int) (net.Listener, error) {
 	return Advertised(l, net.JoinHostPort(cmp.Or(at.Advertise, host), strconv.Itoa(bound.Port))), nil
 }
 
-// Advertised returns l with another address, whose host need not resolve here.
+// Advertised wraps l so that its Addr method returns address. The host in
+// address need not resolve on this machine.
 func Advertised(l net.Listener, address string) net.Listener {
 	return advertised{l, hostPort{address, l.Addr()}}
 }
@@ -62,5 +64,5 @@ type hostPort struct {
 func (hostPort) Network() string  { return "tcp" }
 func (a hostPort) String() string { return a.address }
 
-// Bound returns the address that the listener really has.
+// Bound returns the address that the listener is actually bound to.
 func (a hostPort) Bound() net.Addr { return a.bound }

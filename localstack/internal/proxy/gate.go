@@ -16,13 +16,16 @@ func transit(s *fault.Slowness, n int) time.Duration {
 	return d
 }
 
-// Gate holds back the bytes of all connections while it is closed.
+// Gate controls the traffic of a set of connections. While it is closed, their
+// reads and writes block, and no data is lost. It can also slow the traffic
+// down.
 type Gate struct {
 	slow atomic.Pointer[fault.Slowness]
 	shut atomic.Pointer[chan struct{}] // nil while the gate is open; Open closes the channel
 }
 
-// Close closes the gate. It returns false if the gate was already closed.
+// Close blocks all traffic until Open. It returns false if the gate was already
+// closed.
 func (g *Gate) Close() bool {
 	c := make(chan struct{})
 	return g.shut.CompareAndSwap(nil, &c)
@@ -53,7 +56,8 @@ func (g *Gate) pass(done <-chan struct{}) bool {
 // SlowDown applies s to all later traffic.
 func (g *Gate) SlowDown(s fault.Slowness) { g.slow.Store(&s) }
 
-// carry waits for the transit time of n bytes, and then calls pass.
+// carry waits for the time that n bytes take on the slow network, and then
+// until the gate is open. It returns false if done is closed first.
 func (g *Gate) carry(n int, done <-chan struct{}) bool {
 	if s := g.slow.Load(); s != nil {
 		if d := transit(s, n); d > 0 {

@@ -23,8 +23,8 @@ func NewLazyConn(choose func([]byte) (net.Conn, error)) *LazyConn {
 	return &LazyConn{choose: choose, ready: make(chan struct{})}
 }
 
-// decided returns the connection, and calls choose if there is none yet. A nil choose
-// marks the connection as closed instead.
+// decided returns the underlying connection. The first call opens it with
+// choose or, if choose is nil, marks the LazyConn as closed.
 func (c *LazyConn) decided(choose func() (net.Conn, error)) (net.Conn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -74,11 +74,12 @@ func (c *LazyConn) LocalAddr() net.Addr { return &net.TCPAddr{} }
 // RemoteAddr returns an empty address.
 func (c *LazyConn) RemoteAddr() net.Addr { return &net.TCPAddr{} }
 
-// SetDeadline is not used on connections to a broker.
+// SetDeadline does nothing, because the proxy sets no deadlines on connections
+// to a broker.
 func (c *LazyConn) SetDeadline(time.Time) error { return nil }
 
-// SetReadDeadline is not used on connections to a broker.
+// SetReadDeadline does nothing.
 func (c *LazyConn) SetReadDeadline(time.Time) error { return nil }
 
-// SetWriteDeadline is not used on connections to a broker.
+// SetWriteDeadline does nothing.
 func (c *LazyConn) SetWriteDeadline(time.Time) error { return nil }

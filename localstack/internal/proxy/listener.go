@@ -19,7 +19,7 @@ type Listener struct {
 	mu        sync.Mutex
 	listeners []net.Listener
 	conns     map[*listenerConn]struct{}
-	up        chan struct{} // closed while the broker accepts connections
+	up        chan struct{} // a channel that is closed when the broker is up, and replaced by Pause
 	isUp      bool
 	closed    chan struct{}
 }
@@ -54,7 +54,7 @@ func (f *Listener) accept(l net.Listener) {
 			case <-f.closed:
 				return
 			case <-time.After(acceptPause):
-				continue // out of descriptors, or the client was gone already
+				continue // out of file descriptors, or the client has already disconnected
 			}
 		}
 		fc := &listenerConn{Conn: c, front: f, done: make(chan struct{})}
@@ -88,13 +88,14 @@ func (f *Listener) hand(c *listenerConn) {
 	}
 }
 
-// Open returns the broker's side of the listener. Closing it leaves the ports open, so
-// that another broker can take over.
+// Open returns a net.Listener from which the broker accepts its clients.
+// Closing that listener leaves the ports open, so that another broker can take
+// over.
 func (f *Listener) Open() net.Listener { return &brokerSide{front: f, left: make(chan struct{})} }
 
 type brokerSide struct {
 	front *Listener
-	left  chan struct{} // closed when the broker accepts no more
+	left  chan struct{} // closed by Close
 	leave sync.Once
 }
 
@@ -152,7 +153,7 @@ func (f *Listener) Disconnect() int {
 	}
 	f.mu.Unlock()
 	for _, c := range taken {
-		_ = c.Close() // it is gone either way
+		_ = c.Close() // the connection is unusable even if Close fails
 	}
 	return len(taken)
 }
@@ -189,7 +190,8 @@ type listenerConn struct {
 	once  sync.Once
 }
 
-// Read holds back the bytes that it has read while the gate is closed.
+// Read reads from the client. While the gate is closed, it blocks before it
+// returns the bytes.
 func (c *listenerConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if n > 0 && !c.front.Gate.carry(n, c.done) {

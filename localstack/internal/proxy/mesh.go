@@ -12,13 +12,13 @@ import (
 // can't identify a connection's process, or the cluster was started without the option.
 var ErrPartition = errors.New("localstack: nodes can't be cut off")
 
-// Mesh proxies the traffic between the nodes of a cluster. Each inter-node port has a
-// proxy, and each pair of nodes has a gate. The operating system identifies the node that
-// dialled.
+// Mesh proxies the traffic between the nodes of a cluster, so that a node can
+// be isolated. Each inter-node port has a proxy, and each pair of nodes has a
+// [Gate]. The operating system identifies the node that opened a connection.
 //
-// A closed gate silently holds back new connections and the bytes in both directions,
-// like a network that drops packets. The bytes arrive when the gate opens, unless the
-// sender has given up.
+// A closed gate blocks new connections and the bytes in both directions without
+// an error, like a network that drops packets. The bytes arrive when the gate
+// opens, unless the sender has given up.
 type Mesh struct {
 	pids  func() []int // the nodes' process IDs
 	ports []meshPort
@@ -66,8 +66,9 @@ func (m *Mesh) Port(n int) int { return m.ports[n].proxy.Port() }
 // gate returns the gate between two nodes.
 func (m *Mesh) gate(a, b int) *Gate { return m.gates[min(a, b)][max(a, b)] }
 
-// arrive identifies the node that dialled, and returns the gate between it and node. It
-// returns nil if the client is not another node.
+// arrive identifies the node that opened a connection to the given port of
+// node, and returns the gate between the two nodes. It returns nil if the
+// client is not another node.
 func (m *Mesh) arrive(client net.Addr, port, node int) *Gate {
 	addr, ok := client.(*net.TCPAddr)
 	if !ok {
@@ -95,7 +96,8 @@ func (m *Mesh) serve(l *Link, node int) {
 	ServePlain(l)
 }
 
-// Isolate closes the gates between a node and all others.
+// Isolate blocks all traffic between a node and the other nodes, until
+// [Mesh.Rejoin].
 func (m *Mesh) Isolate(node int) error {
 	if m == nil {
 		return fmt.Errorf("%w: the cluster was started without the option that enables partitions", ErrPartition)
@@ -111,7 +113,7 @@ func (m *Mesh) Isolate(node int) error {
 	return nil
 }
 
-// Rejoin opens the gates of a node.
+// Rejoin lets traffic flow again between a node and all other nodes.
 func (m *Mesh) Rejoin(node int) {
 	if m == nil {
 		return
@@ -121,7 +123,8 @@ func (m *Mesh) Rejoin(node int) {
 	}
 }
 
-// Close heals all partitions and closes the proxies. A nil Mesh has none.
+// Close heals all partitions and closes the proxies. It does nothing on a nil
+// Mesh.
 func (m *Mesh) Close(ctx context.Context) error {
 	if m == nil {
 		return nil
@@ -136,5 +139,5 @@ func (m *Mesh) Close(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Adopt makes Close close p too.
+// Adopt hands p to the mesh, so that [Mesh.Close] also closes it.
 func (m *Mesh) Adopt(p *Proxy) { m.ports = append(m.ports, meshPort{-1, p}) }

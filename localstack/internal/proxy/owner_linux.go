@@ -14,9 +14,9 @@ func canTellOwners() error {
 	return err
 }
 
-// ownerOf returns the index in pids of the process that owns the TCP socket with these
-// local and peer ports, or -1. A process includes the members of the process group that
-// it leads.
+// ownerOf returns the index in pids of the process that owns the TCP socket
+// with these local and peer ports, or -1. A socket also counts as a process's
+// if it belongs to a member of the process group that the process leads.
 func ownerOf(local, peer int, pids []int) int {
 	inode := socketOf(local, peer)
 	if inode == "" {
@@ -50,11 +50,13 @@ func socketOf(local, peer int) string {
 	return ""
 }
 
-// socketIn finds the socket in the kernel's table.
+// socketIn returns the inode of the socket with these ports from the text of
+// /proc/net/tcp or tcp6, or "".
 func socketIn(table string, local, peer int) string {
 	mine, other := fmt.Sprintf(":%04X", local), fmt.Sprintf(":%04X", peer)
 	for line := range strings.Lines(table) {
-		// sl local remote state queues timer retransmits uid timeout inode
+		// The columns are: sl, local, remote, state, queues, timer,
+		// retransmits, uid, timeout, inode.
 		f := strings.Fields(line)
 		if len(f) > 9 && strings.HasSuffix(f[1], mine) && strings.HasSuffix(f[2], other) && f[9] != "0" {
 			return f[9]
@@ -83,13 +85,15 @@ func memberOf(pid int, pids []int) int {
 	return -1
 }
 
-// groupOf returns the process group of a process, -1 if it has gone.
+// groupOf returns the process group of a process, or -1 if the process has
+// exited.
 func groupOf(pid int) int {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return -1
 	}
-	// pid (name, which may hold anything) state parent group …
+	// The format is "pid (name) state parent group …". The name may contain any
+	// character.
 	rest := string(b[strings.LastIndexByte(string(b), ')')+1:])
 	if f := strings.Fields(rest); len(f) > 2 {
 		if group, err := strconv.Atoi(f[2]); err == nil {

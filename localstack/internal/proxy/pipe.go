@@ -10,7 +10,7 @@ type PipeListener struct {
 	addr  net.Addr
 	queue chan net.Conn
 	done  chan struct{}
-	Conns sync.WaitGroup // accepted and not closed yet
+	Conns sync.WaitGroup // counts the connections that were accepted and are still open
 
 	mu     sync.Mutex // prevents Conns.Add after Close, when a caller may be in Conns.Wait
 	closed bool

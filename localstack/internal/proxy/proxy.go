@@ -23,7 +23,7 @@ type Proxy struct {
 
 	mu     sync.Mutex
 	links  map[*Link]struct{}
-	up     chan struct{} // closed while the broker accepts connections
+	up     chan struct{} // a channel that is closed when the broker is up, and replaced by Pause
 	isUp   bool
 	closed chan struct{}
 }
@@ -47,7 +47,8 @@ func (l *Link) Close() {
 	}
 }
 
-// cutGrace is how long a client may take to notice that a fault has cut it off.
+// cutGrace is how long the proxy keeps reading from a client after a fault has
+// half-closed its connection.
 const cutGrace = time.Second
 
 // End ends the link after one direction has ended. If a fault is cutting the link, End
@@ -68,8 +69,8 @@ func (l *Link) End() {
 // Cut marks the link as being cut by a fault; see [Link.End].
 func (l *Link) Cut() { l.cutting.Store(true) }
 
-// Both runs the two directions of a link until both have ended; the first to end
-// ends the other.
+// Both runs the functions for the two directions of a link concurrently. When
+// one returns, Both ends the link, waits for the other, and closes the link.
 func (l *Link) Both(requests, responses func()) {
 	l.Workers.Go(func() { responses(); l.End() })
 	requests()
@@ -87,7 +88,8 @@ func Listen(port int, dial func(net.Addr) (net.Conn, error), serve func(*Link)) 
 	return Place{}.NewProxy(port, dial, serve)
 }
 
-// NewProxy is [Listen] for the place's network and host.
+// NewProxy is like [Listen], but opens the proxy on the place's network and
+// host.
 func (at Place) NewProxy(port int, dial func(net.Addr) (net.Conn, error), serve func(*Link)) (*Proxy, error) {
 	ln, err := at.Listen(port)
 	if err != nil {
@@ -115,7 +117,7 @@ func (p *Proxy) accept() {
 			case <-p.closed:
 				return
 			case <-time.After(acceptPause):
-				continue // out of descriptors, or the client was gone already
+				continue // out of file descriptors, or the client has already disconnected
 			}
 		}
 		l := &Link{Client: c, Gate: &p.Gate, Done: make(chan struct{})}
@@ -193,7 +195,9 @@ func (p *Proxy) Resume() {
 	}
 }
 
-// Disconnect closes the connections that have reached the broker and haven't ended.
+// Disconnect closes the open links that are connected to the broker, and
+// returns their number. Clients that are still waiting for the broker stay
+// connected.
 func (p *Proxy) Disconnect() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -263,7 +267,8 @@ func (d *Writer) Write(b []byte) bool {
 	return err == nil
 }
 
-// Port returns the port of a proxy at the default [Place].
+// Port returns the proxy's port. The proxy's [Place] must have no Host or
+// Advertise setting.
 func (p *Proxy) Port() int { return p.Listener.Addr().(*net.TCPAddr).Port }
 
 // DisconnectClient closes the connection of the client at addr.

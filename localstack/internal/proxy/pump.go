@@ -41,7 +41,7 @@ func Pump(from net.Conn, to *Writer, step func([]byte) (int, Action)) {
 	for have := 0; ; {
 		n, err := from.Read(buf[have:])
 		have += n
-		run, pos := 0, 0 // start of the unforwarded bytes, and of the current frame
+		run, pos := 0, 0 // run is the start of the unforwarded bytes, and pos the start of the current frame
 		for pos < have {
 			size, what := step(buf[pos:have])
 			if size < 0 {

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// childStop bounds a child's clean stop.
+// childStop is the timeout for a child's clean stop.
 const childStop = 30 * time.Second
 
 // Broker is what a child process runs.
@@ -32,9 +32,10 @@ func CheckParent() error {
 	return nil
 }
 
-// Run returns at once unless a [Backend] of that name started this process. Then it
-// runs the broker until standard input ends or SIGTERM arrives, and exits. newBroker
-// gets the Backend's Config and the ports of the previous child.
+// Run is the entry point of a child process. If a [Backend] with that name
+// started this process, Run runs the broker until standard input ends or
+// SIGTERM arrives, and then exits. Otherwise it returns at once. newBroker gets
+// the Backend's Config and the ports of the previous child.
 func Run[C any](name string, newBroker func(config C, ports []int) Broker) {
 	if os.Getenv(envName) != name {
 		return

@@ -107,7 +107,7 @@ func (b *Backend) Start(ctx context.Context, dir string) error {
 	b.pid = p.cmd.Process.Pid
 	b.mu.Unlock()
 	line := make(chan string, 1)
-	go func() { // ends with the process, whose output it drains
+	go func() { // drains the process's output, and ends when the process exits
 		defer close(p.exited)
 		r := bufio.NewReader(out)
 		first, _ := r.ReadString('\n')
@@ -217,7 +217,7 @@ func (b *Backend) Kill(context.Context) error {
 	return err
 }
 
-// tail keeps the end of what is written to it.
+// tail is a writer that keeps the last TailSize bytes.
 type tail struct {
 	mu sync.Mutex
 	b  []byte
@@ -236,7 +236,8 @@ func (t *tail) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// suffix returns what was written, to be appended to an error's text.
+// suffix returns the kept output, formatted for appending to an error. It
+// returns "" if there is none.
 func (t *tail) suffix() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -246,7 +247,7 @@ func (t *tail) suffix() string {
 	return ""
 }
 
-// current returns the process that runs now, nil when there is none.
+// current returns the running process, or nil.
 func (b *Backend) current() *process {
 	b.mu.Lock()
 	defer b.mu.Unlock()

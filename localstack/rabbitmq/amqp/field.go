@@ -73,7 +73,8 @@ func (d *Decoder) Uint64() uint64 {
 	return 0
 }
 
-// Bit reads a bit; bits that follow each other share octets, lowest first.
+// Bit reads a boolean field. Consecutive bits share an octet, starting at its
+// lowest bit.
 func (d *Decoder) Bit() bool {
 	if d.used == 0 || d.used == 8 {
 		d.bits = d.Uint8()
@@ -130,5 +131,5 @@ func AppendLong(b []byte, s string) []byte {
 // know.
 type TypeError byte
 
-// Error names the letter.
+// Error implements error.
 func (e TypeError) Error() string { return fmt.Sprintf("amqp: unknown field type %q", rune(e)) }

@@ -1,7 +1,7 @@
 package amqp
 
-// Method is a method's class and number, as the first four bytes of its frame
-// hold them.
+// Method identifies an AMQP method. It holds the class ID and the method ID,
+// which are the first four bytes of a method frame's payload.
 type Method uint32
 
 // ClassBasic is the class of the methods that carry messages.

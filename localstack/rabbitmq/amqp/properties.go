@@ -9,7 +9,7 @@ type Properties struct {
 	Flags           uint16
 	ContentType     []byte
 	ContentEncoding []byte
-	Headers         []byte // the fields of the table, without its length
+	Headers         []byte // the encoded fields of the table, without the length prefix
 	DeliveryMode    uint8
 	Priority        uint8
 	CorrelationID   []byte

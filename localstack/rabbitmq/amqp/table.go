@@ -46,8 +46,8 @@ func (t Table) Get(name string) (any, bool) {
 	return nil, false
 }
 
-// With returns a table in which name has the value v, in its old place or at the
-// end. It may share t's memory.
+// With returns a table in which name has the value v. An existing field keeps
+// its position, and a new one is appended. t is not modified.
 func (t Table) With(name string, v any) Table {
 	for i := range t {
 		if t[i].Name == name {
@@ -172,7 +172,7 @@ func (d *Decoder) array(depth int) any {
 	return list
 }
 
-// Append appends the table with its length before it.
+// Append appends the table's encoding, including its length prefix.
 func (t Table) Append(b []byte) []byte {
 	start := len(b)
 	b = append(b, 0, 0, 0, 0)

@@ -32,7 +32,8 @@ func (c *conn) decodeCreate(f *frame) requestAction {
 	}
 }
 
-// newStream reads a stream's arguments.
+// newStream returns an empty stream with the given arguments. The boolean is
+// false if an argument is unknown or invalid.
 func newStream(k key, args map[string]string) (*stream, bool) {
 	s := &stream{key: k, args: map[string]string{}, segBytes: defaultSegment, sequences: map[string]sequence{},
 		offsets: map[string]uint64{}, subs: map[*subscription]struct{}{}, watch: func() {}}
@@ -63,7 +64,8 @@ func parseBytes(v string) (int64, bool) {
 	return n, err == nil && n > 0
 }
 
-// parseAge reads a number with one of the broker's units.
+// parseAge parses a max-age value: a positive number followed by Y, M, D, h, m
+// or s.
 func parseAge(v string) (time.Duration, bool) {
 	units := map[byte]time.Duration{
 		'Y': 365 * 24 * time.Hour, 'M': 30 * 24 * time.Hour, 'D': 24 * time.Hour,

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// The steps of a connection.
+// The stages of a connection's handshake, in order.
 const (
 	stepStart = iota
 	stepAuthenticated
@@ -21,17 +21,18 @@ const (
 )
 
 const (
-	// maxEarly is the largest frame before a connection is open.
+	// maxEarly is the largest frame, in bytes, that a client may send before
+	// the limit has been negotiated.
 	maxEarly = 64 << 10
 	// maxPending limits a connection's unwritten output, in bytes. Above it, the
 	// server stops reading requests.
 	maxPending = 4 << 20
-	// maxFlight limits the chunk bytes in one write.
+	// maxFlight limits the bytes of the chunks that are sent in one write.
 	maxFlight = 1 << 20
 )
 
-// conn is a client connection. One goroutine reads and executes requests, and
-// another writes responses and chunks.
+// conn is a client connection. Its reader goroutine reads and executes
+// requests, and its writer goroutine writes responses and chunks.
 type conn struct {
 	server *Server
 	nc     net.Conn
@@ -39,8 +40,8 @@ type conn struct {
 	done   chan struct{}
 	ended  chan struct{} // closed by cut
 	once   sync.Once
-	signal chan struct{} // one token: there is something to write
-	room   chan struct{} // one token: pending has been written
+	signal chan struct{} // wakes the writer goroutine; has a buffer of one
+	room   chan struct{} // signalled when the writer has taken pending; has a buffer of one
 
 	// Used only by the reader.
 	step      int
@@ -83,7 +84,7 @@ func (c *conn) cut() {
 	})
 }
 
-// wake lets the writer look for something to write.
+// wake wakes the writer goroutine.
 func (c *conn) wake() {
 	select {
 	case c.signal <- struct{}{}:
@@ -112,7 +113,7 @@ func (c *conn) run() {
 	c.cut()
 }
 
-// read carries out requests until the connection ends.
+// read is the reader goroutine. It executes requests until the connection ends.
 func (c *conn) read() {
 	var head [8]byte
 	for {
@@ -153,7 +154,8 @@ func (c *conn) hasBufferedRequest() bool {
 	return err == nil && uint64(n) >= 4+uint64(binary.BigEndian.Uint32(size))
 }
 
-// write writes responses, then chunks, until the connection ends.
+// write is the writer goroutine. It writes pending responses and then chunks,
+// until the connection ends.
 func (c *conn) write() {
 	var beat <-chan time.Time
 	var ticker *time.Ticker
@@ -208,7 +210,8 @@ func (c *conn) write() {
 	}
 }
 
-// sendLocked appends a frame that build writes; the server's lock is held.
+// sendLocked appends a frame to the pending output. build appends the frame's
+// fields.
 func (c *conn) sendLocked(key uint16, build func(b []byte) []byte) {
 	at := len(c.pending)
 	c.pending = end(build(begin(c.pending, key)), at)
@@ -237,9 +240,10 @@ func (c *conn) refuse(code uint16, why string) {
 	c.sendLocked(cmdClose, func(b []byte) []byte { return putStr(put16(put32(b, 1), code), why) })
 }
 
-// waitForRoom blocks the reader while the client doesn't read its responses. It also
-// queues the chunks for an earlier Subscribe or Credit before the next response
-// (RMS-F-700). It returns false if the connection has ended.
+// waitForRoom blocks the reader while the client doesn't read its responses. It
+// also queues the chunks that an earlier Subscribe or Credit allows, so that
+// they precede the next response (RMS-F-700). It returns false if the
+// connection has ended.
 func (c *conn) waitForRoom() bool {
 	for {
 		c.server.mu.Lock()

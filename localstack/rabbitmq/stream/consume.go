@@ -11,9 +11,9 @@ type subscription struct {
 	id     uint8
 	stream *stream
 	name   string
-	group  *group // nil: not a single active consumer
+	group  *group // nil unless the subscription is a single active consumer
 	start  spec
-	active bool // gets chunks
+	active bool // the subscription receives chunks
 	next   uint64
 	credit int
 }
@@ -123,8 +123,9 @@ func (c *conn) decodeCredit(f *frame) requestAction {
 	}
 }
 
-// deliverLocked appends chunks for the subscriptions that have credit, and reports
-// whether there are more. The server's lock is held.
+// deliverLocked appends a Deliver frame to out for each chunk that a
+// subscription has credit for. It returns true if it stopped at the size limit,
+// with chunks left to send.
 func (c *conn) deliverLocked(out *[]byte) (more bool) {
 	if c.closing {
 		return false
@@ -162,8 +163,9 @@ func (c *conn) deliverLocked(out *[]byte) (more bool) {
 	return false
 }
 
-// noteDeliveries reports the records of a chunk. A record counts as redelivered if a
-// subscription with the same name has received it before.
+// noteDeliveries reports each record of a chunk to the fault set's deviator. A
+// record counts as redelivered if a subscription with the same name has
+// received it before.
 func (sub *subscription) noteDeliveries(ch *chunk) {
 	s := sub.stream
 	if !sub.conn.server.faults.HasDeviator() {
@@ -174,7 +176,8 @@ func (sub *subscription) noteDeliveries(ch *chunk) {
 	}
 	end := ch.first + uint64(ch.records)
 	for offset := ch.first; offset < end; offset++ {
-		// The client skips the part of the chunk before its start.
+		// The client skips the records before its start offset, so they don't
+		// count as delivered.
 		if sub.start.kind != specOffset || offset >= sub.start.value {
 			sub.conn.server.faults.NoteDelivery(s.key.name, offset < s.delivered[sub.name])
 		}

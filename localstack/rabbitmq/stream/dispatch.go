@@ -18,7 +18,7 @@ type frame struct {
 	asked        []string // streams in a Metadata request
 
 	entries int // number of entries in a Publish
-	failed  int // the entry that a fault fails; -1 for all
+	failed  int // the index of the entry that a fault fails; -1 for all entries
 }
 
 func (f *frame) name() string {
@@ -37,7 +37,7 @@ func (f *frame) correlated() bool {
 	return true
 }
 
-// ops returns the request's fault classes.
+// ops returns the operation classes by which faults select the request.
 func (f *frame) ops() fault.Ops {
 	switch f.key {
 	case cmdPublish:
@@ -194,8 +194,7 @@ func (c *conn) flush() {
 	}
 }
 
-// failLocked sends an error response in the format of the request's command. The
-// server's lock must be held.
+// failLocked sends an error response in the format of the request's command.
 func (c *conn) failLocked(f *frame, code uint16) {
 	zero := func(b []byte) []byte { return put64(b, 0) }
 	none := func(b []byte) []byte { return put32(b, 0) }
@@ -254,7 +253,7 @@ func (c *conn) decode(f *frame) requestAction {
 	case cmdStreamStats:
 		return c.decodeStats(f)
 	case cmdSaslAuthenticate:
-		if c.server.versionAtLeast(3, 13) { // to replace an expiring secret
+		if c.server.versionAtLeast(3, 13) { // a client authenticates again to replace an expiring secret
 			return c.decodeHandshake(f)
 		}
 	case cmdRoute, cmdPartitions:

@@ -7,8 +7,9 @@
 //   - Only a publisher's highest publishing ID is kept. A lower one is confirmed and
 //     dropped (RMS-F-01 to RMS-F-03). The IDs survive a restart, for the newest 255
 //     publishers (RMS-F-05 to RMS-F-07).
-//   - A stored offset takes a place in the log, so message offsets have gaps. Any client
-//     may store any offset (RMS-F-08, RMS-F-12 to RMS-F-14).
+//   - Storing a consumer offset uses up an offset in the log, so message
+//     offsets have gaps. Any client may store any offset (RMS-F-08, RMS-F-12 to
+//     RMS-F-14).
 //   - A chunk is delivered whole, including messages before the requested offset
 //     (RMS-F-15). Each publish frame makes its own chunk here; the broker may merge them.
 //   - The next consumer of a group becomes active when the last one leaves (RMS-F-16).

@@ -24,7 +24,8 @@ func (s *Server) Create(vhost, name string, args map[string]string) error {
 	return nil
 }
 
-// Entities lists the streams. Outside the virtual host "/" a name is VHOST/NAME.
+// Entities lists the streams. A stream outside the virtual host "/" is listed
+// as VHOST/NAME.
 func (s *Server) Entities() []entity.Info {
 	s.mu.Lock()
 	defer s.mu.Unlock()

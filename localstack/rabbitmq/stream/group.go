@@ -2,7 +2,8 @@ package stream
 
 import "slices"
 
-// groupKey names the single active consumers of one name on one stream.
+// groupKey identifies a single active consumer group by its stream and consumer
+// name.
 type groupKey struct {
 	stream *stream
 	name   string

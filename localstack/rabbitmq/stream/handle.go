@@ -6,14 +6,16 @@ import (
 	"time"
 )
 
-// Log gives another protocol access to one stream. Package rabbitmq uses it for AMQP 0-9-1.
-// Logs of the same stream are equal. All methods are safe for concurrent use.
+// Log is a handle on one stream, through which package rabbitmq publishes and
+// consumes for AMQP 0-9-1 clients. Two Logs of the same stream compare equal.
+// All methods are safe for concurrent use.
 type Log struct {
 	server *Server
 	stream *stream
 }
 
-// Generation changes whenever a stream is created or deleted.
+// Generation returns a counter that increases whenever a stream is created or
+// deleted.
 func (s *Server) Generation() uint64 { return s.generation.Load() }
 
 // Logs returns the streams of a virtual host by name.
@@ -55,8 +57,9 @@ func (l Log) Delete() {
 	}
 }
 
-// Watch calls f after each new chunk and after the stream's deletion, in place of an
-// earlier f. f must not block or call the server.
+// Watch calls f after each new chunk of messages, and after the stream's
+// deletion. It replaces the function of an earlier Watch. f must not block or
+// call the server.
 func (l Log) Watch(f func()) {
 	l.server.mu.Lock()
 	defer l.server.mu.Unlock()
@@ -66,13 +69,14 @@ func (l Log) Watch(f func()) {
 // Last returns the offset of the last chunk of messages.
 func (l Log) Last() uint64 { return l.find(spec{kind: specLast}) }
 
-// Next returns the offset of the next message that is stored.
+// Next returns the offset that the next write to the stream will have.
 func (l Log) Next() uint64 { return l.find(spec{kind: specNext}) }
 
 // At returns the offset of the first chunk stored at or after t.
 func (l Log) At(t time.Time) uint64 { return l.find(spec{specTimestamp, uint64(t.UnixMilli())}) }
 
-// Since is [Log.At] for an age such as "1h" or "7D". It returns false for an invalid age.
+// Since returns the offset of the first chunk that is no older than age, such
+// as "1h" or "7D". It returns false if age is invalid.
 func (l Log) Since(age string) (uint64, bool) {
 	d, ok := parseAge(age)
 	return l.At(l.server.clock.Now().Add(-d)), ok

@@ -42,7 +42,8 @@ func (c *conn) decodeHandshake(f *frame) requestAction {
 	return nil
 }
 
-// decodeAnyStep decodes the commands that are allowed at any step.
+// decodeAnyStep decodes the commands that don't depend on the stage of the
+// handshake.
 func (c *conn) decodeAnyStep(f *frame) requestAction {
 	switch f.key {
 	case cmdPeerProperties:
@@ -89,7 +90,8 @@ func (c *conn) decodeAnyStep(f *frame) requestAction {
 	return nil
 }
 
-// putVersions lists the commands with the versions that are known.
+// putVersions appends the list of supported commands, each with its lowest and
+// highest version.
 func putVersions(b []byte) []byte {
 	at := len(b)
 	b = put32(b, 0)
@@ -177,7 +179,7 @@ func (c *conn) address() (string, int) {
 	host, port, err := net.SplitHostPort(c.nc.LocalAddr().String())
 	n, _ := strconv.Atoi(port)
 	if err != nil {
-		host, n = "localhost", 5552 // a connection in memory
+		host, n = "localhost", 5552 // an in-memory connection may have no host and port
 	}
 	return cmp.Or(c.server.opts.host, host), cmp.Or(c.server.opts.port, n)
 }

@@ -10,24 +10,25 @@ import (
 )
 
 const (
-	// maxEntries is how many entries a chunk holds.
+	// maxEntries is the largest number of entries in a chunk.
 	maxEntries = 65535
 	// maxSequences is how many publisher names survive a segment rollover
 	// (RMS-F-06).
 	maxSequences = 255
-	// defaultSegment is the broker's stream-max-segment-size-bytes.
+	// defaultSegment is RabbitMQ's default for stream-max-segment-size-bytes.
 	defaultSegment = 500_000_000
-	// chunkHead is the size of a chunk's head.
+	// chunkHead is the size of a chunk's header, in bytes.
 	chunkHead = 48
 )
 
-// chunk holds the messages of one write, or only tracking data. It is immutable
-// once it is in the log.
+// chunk holds the messages of one write. A tracking chunk has no messages: it
+// represents a stored consumer offset or a snapshot of the tracking data. A
+// chunk is immutable once it is in the log.
 type chunk struct {
 	first   uint64
 	records uint32
 	entries uint16
-	time    int64 // milliseconds
+	time    int64 // Unix milliseconds
 	crc     uint32
 	data    []byte // encoded entries; nil for a tracking chunk, which is not delivered
 	segment int
@@ -39,7 +40,8 @@ func (c *chunk) size() int64 { return chunkHead + int64(len(c.data)) }
 // it.
 type sequence struct{ id, chunk uint64 }
 
-// stream is one stream's log. The server's lock guards it.
+// stream is one stream's log. The server's lock guards it, and must be held to
+// call its methods.
 type stream struct {
 	key       key
 	args      map[string]string
@@ -53,7 +55,7 @@ type stream struct {
 	segSize   int64
 	sequences map[string]sequence
 	offsets   map[string]uint64
-	delivered map[string]uint64 // see noteDeliveries
+	delivered map[string]uint64 // by subscription name, the offset after the last delivered record; see noteDeliveries
 	subs      map[*subscription]struct{}
 	watch     func() // see Log.Watch
 }
@@ -68,7 +70,8 @@ func (s *stream) messages() (n int64) {
 	return n
 }
 
-// last is the offset of the last chunk of messages.
+// last returns the first offset of the last chunk of messages, or false if
+// there is none.
 func (s *stream) last() (uint64, bool) {
 	for _, c := range slices.Backward(s.chunks) {
 		if c.data != nil {
@@ -171,7 +174,8 @@ func (s *stream) duplicate(name string, id uint64) bool {
 	return known && id <= q.id
 }
 
-// find returns the offset of the first chunk that a subscription gets.
+// find returns the offset of the first chunk to deliver to a subscription that
+// starts at p.
 func (s *stream) find(p spec) uint64 {
 	switch p.kind {
 	case specFirst:

@@ -1,13 +1,15 @@
 package stream
 
-// Authorize decides whether a user has the permission "configure", "write" or "read" on a
-// stream. The default allows everything, and so does a login by SASL EXTERNAL. f is called
-// with the server's lock held.
+// Authorize sets the function that decides whether a user has the permission
+// "configure", "write" or "read" on a stream. The default allows everything,
+// and so does a login by SASL EXTERNAL. f is called with the server's lock
+// held.
 func Authorize(f func(user, permission, stream string) bool) Option {
 	return func(o *options) { o.authorize = f }
 }
 
-// permission returns what a request needs on its stream; "" if nothing (RMS-F-20).
+// permission returns the permission that a request needs on its stream, or ""
+// if it needs none (RMS-F-20).
 func (c *conn) permission(f *frame) string {
 	switch f.key {
 	case cmdCreate, cmdDelete:
@@ -25,8 +27,9 @@ func (c *conn) permission(f *frame) string {
 	return ""
 }
 
-// authorized returns do, or a refusal if the user lacks the permission. StoreOffset has no
-// response, so it is dropped silently.
+// authorized wraps do with a permission check. If the user lacks the
+// permission, the returned action sends an error instead of calling do.
+// StoreOffset has no response, so it is dropped silently.
 func (c *conn) authorized(f *frame, do requestAction) requestAction {
 	may := c.server.opts.authorize
 	if may == nil || c.user == "" {

@@ -30,7 +30,8 @@ func (c *conn) decodeDeclare(f *frame) requestAction {
 	}
 }
 
-// declared reports whether the connection has a publisher of that reference.
+// declared reports whether the connection already has a publisher with the
+// reference ref on the named stream.
 func (c *conn) declared(name, ref string) bool {
 	for _, p := range c.publishers {
 		if ref != "" && p.ref == ref && p.stream.key.name == name {
@@ -76,7 +77,8 @@ type entry struct {
 	data    []byte // encoded as in a chunk; points into the frame's buffer
 }
 
-// publishFrame reads a Publish frame from its beginning.
+// publishFrame decodes a Publish frame. f's cursor must be at the start of the
+// frame's fields.
 func publishFrame(f *frame) (publisher uint8, entries []entry) {
 	c := &f.c
 	publisher = c.u8()
@@ -85,14 +87,14 @@ func publishFrame(f *frame) (publisher uint8, entries []entry) {
 	for ; n > 0 && !c.bad; n-- {
 		e := entry{id: c.u64(), records: 1}
 		if f.version >= 2 {
-			c.raw() // the filter's value
+			c.raw() // skip the filter value
 		}
 		from := c.b
 		size := 0
 		if len(from) > 0 && from[0]&0x80 != 0 {
 			c.u8()
 			e.records = uint32(c.u16())
-			c.u32() // uncompressed
+			c.u32() // skip the uncompressed size
 			c.bytes()
 			if e.records == 0 {
 				c.bad = true
@@ -116,7 +118,7 @@ func (c *conn) decodePublish(f *frame) requestAction {
 		f.c.bad = true
 		return nil
 	}
-	f.c, f.entries = whole, len(entries) // for faults
+	f.c, f.entries = whole, len(entries) // rewind, because an Error fault decodes the frame again
 	c.server.mu.Lock()
 	p := c.publishers[id]
 	c.server.mu.Unlock()

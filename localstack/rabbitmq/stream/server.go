@@ -27,10 +27,10 @@ type Server struct {
 	conns     map[*conn]struct{}
 	listeners map[net.Listener]struct{}
 	closed    bool
-	work      sync.WaitGroup // connections
+	work      sync.WaitGroup // counts the connections that are being served
 }
 
-// key names a stream.
+// key identifies a stream by its virtual host and name.
 type key struct{ vhost, name string }
 
 type options struct {
@@ -118,8 +118,8 @@ func (s *Server) Faults() *fault.Set { return &s.faults }
 // time.
 func (s *Server) Clock() *clock.Clock { return s.clock }
 
-// Serve serves the connections that l accepts until l or the server is closed,
-// and closes l. It returns nil then, and l's error otherwise.
+// Serve serves the connections that l accepts, and closes l before it returns.
+// It returns nil if l or the server was closed, and l's error otherwise.
 func (s *Server) Serve(l net.Listener) error {
 	s.mu.Lock()
 	if s.closed {

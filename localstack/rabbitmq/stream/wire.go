@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 )
 
-// The commands by their keys.
+// The keys of the protocol's commands.
 const (
 	cmdDeclarePublisher  = 1
 	cmdPublish           = 2
@@ -40,7 +40,7 @@ const (
 	responseBit = 0x8000
 )
 
-// names are the commands as the protocol's specification calls them.
+// names maps each command's key to its name in the protocol specification.
 var names = [...]string{
 	cmdDeclarePublisher: "DeclarePublisher", cmdPublish: "Publish", cmdPublishConfirm: "PublishConfirm",
 	cmdPublishError: "PublishError", cmdQueryPublisherSeq: "QueryPublisherSequence",
@@ -75,7 +75,8 @@ const (
 	codeNoOffset           = 19
 )
 
-// The kinds of an offset specification; specNone stands for one that is missing.
+// The types of an offset specification. specNone means that the client gave
+// none.
 const (
 	specNone      = 0
 	specFirst     = 1
@@ -85,7 +86,8 @@ const (
 	specTimestamp = 5
 )
 
-// maxName is the longest reference, in bytes (RMS-F-01).
+// maxName is the longest publisher or consumer name (a "reference" in the
+// protocol), in bytes (RMS-F-01).
 const maxName = 255
 
 // cursor reads a frame's fields. After a missing field, bad is set and all
@@ -159,7 +161,7 @@ func (c *cursor) bytes() []byte {
 	return c.take(int(n))
 }
 
-// props is a map of strings.
+// props reads a map of strings.
 func (c *cursor) props() map[string]string {
 	m := map[string]string{}
 	for n := c.u32(); n > 0 && !c.bad; n-- {
@@ -169,7 +171,7 @@ func (c *cursor) props() map[string]string {
 	return m
 }
 
-// spec is an offset specification.
+// spec is an offset specification: the position at which a subscription starts.
 type spec struct {
 	kind  uint16
 	value uint64

@@ -88,7 +88,8 @@ func appendSlice(b []byte, v any) []byte {
 	panic(fmt.Sprintf("amqp: no encoding for %T", v))
 }
 
-// wide returns the constructor that can hold every value of the type of code.
+// wide returns the widest AMQP constructor for the same type as code, which can
+// encode every value of that type.
 func wide(code byte) byte {
 	switch code {
 	case codeTrue, codeFalse:
@@ -113,8 +114,8 @@ func wide(code byte) byte {
 	return code
 }
 
-// appendArray appends items, each of which encodes with the constructor code when
-// written at full width.
+// appendArray appends an AMQP array of items. code must be the widest
+// constructor of their type.
 func appendArray[T any](b []byte, code byte, items []T) []byte {
 	b, at := beginCompound(b, codeArray32)
 	b = append(b, code)

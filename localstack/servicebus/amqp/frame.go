@@ -13,7 +13,7 @@ const (
 	FrameSASL = 1
 )
 
-// The protocols that a protocol header can ask for.
+// The protocol IDs in a protocol header.
 const (
 	ProtocolAMQP = 0
 	ProtocolTLS  = 2
@@ -50,7 +50,7 @@ func NewFrameReader(r io.Reader, max uint32) *FrameReader {
 // the next read is unlikely to block.
 func (fr *FrameReader) Buffered() bool { return fr.r.Buffered() >= headerSize }
 
-// Protocol reads a protocol header and returns the protocol that it asks for.
+// Protocol reads a protocol header and returns its protocol ID.
 func (fr *FrameReader) Protocol() (byte, error) {
 	var h [headerSize]byte
 	if _, err := io.ReadFull(fr.r, h[:]); err != nil {

@@ -30,12 +30,12 @@ type Attach struct {
 	Coordinator      bool // the target is a transaction coordinator
 	SessionFilter    bool
 	SessionID        *string // from the session filter; nil requests any session
-	Timeout          uint32  // com.microsoft:timeout, ms; 0 if not given
+	Timeout          uint32  // the property com.microsoft:timeout, in milliseconds; 0 if absent
 	InitialCount     uint32
 	MaxMessageSize   uint64
 	Properties       Map
 	NullTermini      bool // write null source and target, which refuses the link
-	described        any  // the descriptor of the filter's value, nil if it has none
+	described        any  // the descriptor of the session filter's value; nil if it has none
 	ResponseProperty Map  // written in place of Properties
 }
 

@@ -28,7 +28,7 @@ type Header struct {
 	Durable       bool
 	Priority      byte
 	HasTTL        bool
-	TTL           uint32 // ms
+	TTL           uint32 // in milliseconds
 	FirstAcquirer bool
 	DeliveryCount uint32
 }
@@ -122,8 +122,8 @@ func isMap(v Raw) error {
 	return nil
 }
 
-// Data calls each with the binary of every data section, which aliases the buffer,
-// until it returns an error.
+// Data calls the function each with the bytes of every data section, and stops
+// at its first error. The bytes alias the buffer.
 func (m *Message) Data(each func([]byte) error) error {
 	for r := NewReader(m.Body); len(r.b) > 0; {
 		r.b = r.b[1:]

@@ -22,7 +22,7 @@ const (
 	CodeSASLOutcome    = 0x44
 )
 
-// The sides of a link, as the role fields have them.
+// The values of a role field, which names one side of a link.
 const (
 	RoleSender   = false
 	RoleReceiver = true
@@ -66,8 +66,9 @@ func beginComposite(b []byte, code uint64) ([]byte, int) {
 	return beginCompound(AppendUlong(append(b, codeDescribed), code), codeList32)
 }
 
-// endComposite closes a composite of which n of all fields are written. AMQP lets trailing
-// nulls be left out, but Microsoft's Python client indexes every field (SB-F-70).
+// endComposite ends a composite that has n fields so far, and pads it with
+// nulls to all fields. AMQP allows trailing nulls to be omitted, but
+// Microsoft's Python client indexes every field (SB-F-70).
 func endComposite(b []byte, at, n, all int) []byte {
 	for range all - n {
 		b = append(b, codeNull)
@@ -80,7 +81,7 @@ type Open struct {
 	Container, Hostname string
 	MaxFrameSize        uint32 // 0 if absent, which means no limit
 	ChannelMax          uint16
-	IdleTimeout         uint32 // ms; 0: none
+	IdleTimeout         uint32 // in milliseconds; 0 means no timeout
 }
 
 // ReadOpen reads the fields of an open.
@@ -101,7 +102,7 @@ func (o Open) Append(b []byte) []byte {
 
 // Begin begins a session.
 type Begin struct {
-	RemoteChannel  uint16 // only written
+	RemoteChannel  uint16 // written by Append; ReadBegin doesn't set it
 	NextOutgoingID uint32
 	IncomingWindow uint32
 	OutgoingWindow uint32
@@ -196,7 +197,8 @@ func AppendMechanisms(b []byte, names []Symbol) []byte {
 	return endCompound(AppendValue(b, names), at, 1)
 }
 
-// AppendOutcome appends the outcome of SASL: 0 is success, 1 a refusal.
+// AppendOutcome appends a SASL outcome. Code 0 means success, and 1 means that
+// authentication failed.
 func AppendOutcome(b []byte, code byte) []byte {
 	b, at := beginComposite(b, CodeSASLOutcome)
 	return endComposite(append(b, codeUbyte, code), at, 1, 2)

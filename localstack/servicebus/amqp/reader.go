@@ -168,7 +168,8 @@ func checkCompound(p []byte, c byte, depth int) error {
 	return nil
 }
 
-// maxEmpty bounds the elements of an array whose elements take no bytes.
+// maxEmpty is the largest element count of an array whose elements take no
+// bytes, such as nulls. The input's size doesn't limit that count.
 const maxEmpty = 16
 
 func checkArray(p []byte, c byte, depth int) error {

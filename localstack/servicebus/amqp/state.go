@@ -16,7 +16,7 @@ const (
 type State struct {
 	Code              uint64
 	Error             Error // for StateRejected
-	DeliveryFailed    bool  // for StateModified, like the next two fields
+	DeliveryFailed    bool  // this and the next two fields are for StateModified
 	UndeliverableHere bool
 	Annotations       Raw
 	Transactional     bool

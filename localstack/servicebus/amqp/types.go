@@ -15,11 +15,11 @@ var (
 	ErrSyntax = errors.New("amqp: malformed value")
 )
 
-// Symbol is a string of a constrained domain: names of mechanisms, conditions,
-// annotations.
+// Symbol is an AMQP symbol: a string that names something, such as a SASL
+// mechanism, an error condition or an annotation.
 type Symbol string
 
-// UUID is a universally unique identifier in the order of RFC 4122.
+// UUID is a universally unique identifier, in the byte order of RFC 4122.
 type UUID [16]byte
 
 // Char is one Unicode character.
@@ -79,7 +79,8 @@ type Raw []byte
 // themselves.
 const CodeUUID = 0x98
 
-// The constructors of the encodings.
+// The constructors: the first byte of each encoded value, which gives its type
+// and width.
 const (
 	codeDescribed  = 0x00
 	codeNull       = 0x40

@@ -138,7 +138,7 @@ func list(p []byte, c byte, depth int) (List, error) {
 	if err != nil {
 		return nil, err
 	}
-	if n > len(in.b) { // each takes a byte at least
+	if n > len(in.b) { // each element takes at least one byte
 		return nil, ErrShort
 	}
 	l := make(List, n)

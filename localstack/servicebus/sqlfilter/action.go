@@ -8,7 +8,7 @@ type Action struct{ statements []statement }
 
 type statement struct {
 	property
-	value node // nil: REMOVE
+	value node // nil for a REMOVE statement
 }
 
 // Change is an update of one property. If Remove is true, the property is
@@ -20,7 +20,8 @@ type Change struct {
 	Remove bool
 }
 
-// ParseAction reads statements. Semicolons between them may be left out.
+// ParseAction parses a list of SET and REMOVE statements. The semicolons
+// between them are optional. params is as for [Parse].
 func ParseAction(expression string, params map[string]any) (*Action, error) {
 	p, err := newParser(expression, params)
 	if err != nil {

@@ -336,7 +336,8 @@ const (
 	oneRune
 )
 
-// wildcards turns a pattern's % and _ into wildcards, where they are not escaped.
+// wildcards converts a LIKE pattern to runes, and replaces each unescaped % and
+// _ with anyRunes and oneRune.
 func wildcards(pattern, escape string) []rune {
 	var out []rune
 	quoted := false

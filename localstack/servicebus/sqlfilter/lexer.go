@@ -22,8 +22,8 @@ const (
 	symbol
 )
 
-// token is a part of an expression. text is a keyword in upper case, a name as it
-// was written, or the value of a string.
+// token is one lexical token of an expression. text holds a keyword in upper
+// case, a name as it was written, or the value of a string.
 type token struct {
 	kind kind
 	text string
@@ -124,7 +124,8 @@ func lexQuoted(s string, i int) (token, int, error) {
 	return t, 0, fmt.Errorf("sqlfilter: unterminated string or name at %d", i)
 }
 
-// number reads a constant: an integer, or one with a point or an exponent.
+// number reads the numeric constant at s[i], and returns it with the index of
+// its end. A constant with a decimal point or an exponent is a float.
 func number(s string, i int) (token, int, error) {
 	j := i
 	digits := func() {

@@ -1,7 +1,7 @@
-// Package sqlfilter is for the Service Bus emulator, not for applications. It evaluates
-// the SQL filters and actions of subscription rules (SB-F-44). Microsoft doesn't document
-// every operator for operands of different types. In those cases the result is unknown,
-// and a filter doesn't match.
+// Package sqlfilter is for the Service Bus emulator, not for applications. It
+// evaluates the SQL filters and actions of subscription rules (SB-F-44). If
+// Microsoft doesn't document an operator for operands of different types, the
+// result here is SQL's UNKNOWN, and the filter doesn't match.
 package sqlfilter
 
 import (
@@ -56,7 +56,8 @@ func (f *Filter) Match(m Message) (bool, error) {
 	return ok && b, nil
 }
 
-// node evaluates a part of an expression. Unknown and NULL are nil.
+// node evaluates a part of an expression for a message. It returns nil for
+// SQL's UNKNOWN and NULL.
 type node func(Message) (any, error)
 
 type parser struct {

@@ -14,10 +14,12 @@ import (
 	"github.com/onceline/onceline/localstack/fault"
 )
 
-// This file offers deviations to the fault.Deviator, and reports deliveries to it. Without
-// a Deviator none of it runs.
+// This file injects Kafka's deviations (fault.Rebalance and fault.ExpireLease),
+// and reports deliveries to the fault.Deviator. None of it runs without a
+// Deviator.
 
-// groupProgress is what the proxy has seen of the consumers' fetches and commits.
+// groupProgress holds the offsets and group members that the proxy has seen in
+// consumers' fetches and commits.
 type groupProgress struct {
 	mu      sync.Mutex
 	members map[member]memberState
@@ -45,10 +47,11 @@ type groupPartition struct {
 // cursor is the progress of one group in one partition.
 type cursor struct {
 	committed, previous int64 // the latest commit, and the one before it
-	offered             int64 // lower offsets have been offered for a deviation
+	offered             int64 // the deviator has already been consulted for all lower offsets
 }
 
-// fetchState is the progress of all groups in one partition. A fetch doesn't name its group.
+// fetchState tracks the deliveries from one partition. It covers all groups
+// together, because a fetch doesn't name its group.
 type fetchState struct {
 	next             int64 // lower offsets have been delivered
 	lostFrom, lostTo int64 // the offsets of a lost commit that were not redelivered yet
@@ -85,7 +88,8 @@ func (k *Proxy) topicName(name string, id [16]byte) string {
 	return name
 }
 
-// deviate offers deviations for a request, and reports whether it has refused the request.
+// deviate applies the deviations that the deviator selects for a request. It
+// returns true if it has refused the request, which must then not be forwarded.
 // It may change the acks in frame.
 func (k *kafkaLink) deviate(open *kafkaOpen, r *kafkaRequest, frame []byte) bool {
 	switch r.key {
@@ -119,8 +123,9 @@ func (k *kafkaLink) deviate(open *kafkaOpen, r *kafkaRequest, frame []byte) bool
 // ownCorrelationID marks the proxy's own requests. Clients count up from zero.
 const ownCorrelationID = math.MinInt32
 
-// offerRebalance offers to evict the member that sent a commit, and reports whether it is
-// evicted. If the eviction is new, leave is the request that removes the member from its group.
+// offerRebalance consults the deviator about evicting the member that sent a
+// commit. evicted is true if the member is evicted, now or earlier. If the
+// eviction is new, leave is the request that removes the member from its group.
 func (k *Proxy) offerRebalance(req *kmsg.OffsetCommitRequest) (leave kmsg.Request, evicted bool) {
 	k.progress.lock()
 	defer k.progress.mu.Unlock()
@@ -154,11 +159,13 @@ func (k *Proxy) eachCommitLocked(req *kmsg.OffsetCommitRequest, f func(at topicP
 	}
 }
 
-// maxOffers bounds the work for a commit, whose offset the client chooses.
+// maxOffers limits how often the deviator is consulted for one range of
+// offsets, because a client can commit any offset.
 const maxOffers = 1 << 14
 
-// offer offers a deviation for each offset from first to before end, until one is taken. So
-// a client that commits rarely gets as many offers as one that commits each message.
+// offer consults the deviator once for each offset in [first, end), and returns
+// true as soon as it selects d. A client that commits rarely therefore has the
+// same chance per message as a client that commits every message.
 func (k *Proxy) offer(d fault.Deviation, at topicPartition, first, end int64) bool {
 	for n := range min(max(end, 0)-max(first, 0), maxOffers) {
 		message := strconv.Itoa(int(at.partition)) + ":" + strconv.FormatInt(first+n, 10)
@@ -169,7 +176,9 @@ func (k *Proxy) offer(d fault.Deviation, at topicPartition, first, end int64) bo
 	return false
 }
 
-// noteLostCommit records that a request didn't reach the broker, if it is a commit.
+// noteLostCommit records that an OffsetCommit didn't reach the broker, so that
+// its records count as redelivered when they are fetched again. It ignores
+// other requests.
 func (k *Proxy) noteLostCommit(r *kafkaRequest) {
 	if r.key != keyOffsetCommit || !k.Faults.HasDeviator() {
 		return
@@ -187,9 +196,10 @@ func (k *Proxy) noteLostCommit(r *kafkaRequest) {
 	})
 }
 
-// noteDeliveries reports the records of a response. A fetched record counts as redelivered
-// only if a commit that covered it was lost. Other repeats come from another group, or from
-// a client that has discarded its prefetched records.
+// noteDeliveries reports the records in a fetch response to the deviator. A
+// fetched record counts as redelivered only if a commit that covered it was
+// lost. Other repeats come from another group, or from a client that has
+// discarded its prefetched records.
 func (k *Proxy) noteDeliveries(frame []byte, open kafkaOpen) {
 	if open.key != keyFetch && open.key != keyShareFetch || !k.Faults.HasDeviator() {
 		return
@@ -221,7 +231,7 @@ func (k *Proxy) noteBatchesLocked(at topicPartition, batches []byte) {
 		lengthAt, lengthEnd = 8, 12
 		attributesAt        = 21
 		controlBatch        = 0x20    // a transaction marker
-		maxRecords          = 1 << 20 // the count comes from the producer
+		maxRecords          = 1 << 20 // a limit on the record count, which comes from the producer
 	)
 	f := entry(k.progress.fetched, at)
 	for len(batches) > attributesAt+2 {
@@ -265,8 +275,9 @@ const (
 	ackRelease = 2
 )
 
-// expireShareLocks offers to treat a partition's acks as too late. The broker then receives
-// releases instead, and the client receives the error of an expired lock (KAF-F-46).
+// expireShareLocks treats a partition's acks as too late, if the deviator
+// selects fault.ExpireLease. The broker then receives releases instead, and the
+// client receives the error of an expired lock (KAF-F-46).
 func (k *kafkaLink) expireShareLocks(open *kafkaOpen, r *kafkaRequest, frame []byte) {
 	consider := func(group *string, at sharePartition, acks []shareAcks) {
 		if group != nil && len(acks) > 0 && k.releaseInstead(*group, at, acks) {
@@ -304,9 +315,10 @@ func (k *kafkaLink) expireShareLocks(open *kafkaOpen, r *kafkaRequest, frame []b
 	}
 }
 
-// releaseInstead makes the offers for one partition, and changes the acks if one is taken.
-// It releases a record at most once, because a share group discards a record after five
-// deliveries by default.
+// releaseInstead consults the deviator about one partition's acks. If the
+// deviator selects fault.ExpireLease, it turns the accepts into releases and
+// returns true. It releases a record at most once, because a share group
+// discards a record after five deliveries by default.
 func (k *Proxy) releaseInstead(group string, part sharePartition, acks []shareAcks) bool {
 	k.progress.lock()
 	defer k.progress.mu.Unlock()

@@ -110,8 +110,9 @@ func (r *kafkaRequest) decode() kmsg.Request {
 	return req
 }
 
-// answered reports whether the broker responds to the request, which it doesn't for a
-// produce with acks=0. It runs for every produce, so it parses as little as possible.
+// answered reports whether the broker responds to the request. Only a produce
+// with acks=0 gets no response. This runs for every produce, so it parses as
+// little as possible.
 func (r *kafkaRequest) answered() bool {
 	if r.key != keyProduce {
 		return true
@@ -126,7 +127,7 @@ func (r *kafkaRequest) answered() bool {
 			return true
 		}
 		b = b[k:]
-		if n > 1 { // length + 1 of the transactional ID
+		if n > 1 { // n is the length of the transactional ID plus 1
 			b = b[min(int(n)-1, len(b)):]
 		}
 	} else if r.version >= 3 {
@@ -163,7 +164,7 @@ func skipTags(b []byte) []byte {
 	return b
 }
 
-// ops returns the classes of a request.
+// ops returns the operation classes by which faults select the request.
 func (r *kafkaRequest) ops() fault.Ops {
 	switch r.key {
 	case keyProduce:

@@ -46,7 +46,8 @@ func (g *GroupConfigs) Snapshot() map[string]map[string]string {
 	return c
 }
 
-// altered records the configs that the broker has accepted.
+// altered records the group configs of an IncrementalAlterConfigs request that
+// the broker has accepted.
 func (g *GroupConfigs) altered(req *kmsg.IncrementalAlterConfigsRequest, resp *kmsg.IncrementalAlterConfigsResponse) {
 	if req.ValidateOnly {
 		return

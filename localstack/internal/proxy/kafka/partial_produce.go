@@ -16,7 +16,7 @@ import (
 type partialProduce struct {
 	injection *fault.Injection
 	frame     []byte                    // the request without the partition
-	failed    kmsg.ProduceResponseTopic // the result of that partition
+	failed    kmsg.ProduceResponseTopic // the error response for that partition
 }
 
 // entries returns the number of records in a Produce request, and 1 for other requests.
@@ -44,8 +44,9 @@ func recordCount(batch []byte) int {
 	return max(int(int32(binary.BigEndian.Uint32(batch[offset:]))), 1)
 }
 
-// splitProduce removes the partition that holds the record with the index entry. It
-// returns nil if the whole request has to fail.
+// splitProduce removes from a Produce request the partition that holds record
+// number entry, so that only that partition fails. It returns nil if the whole
+// request has to fail.
 func splitProduce(i *fault.Injection, r *kafkaRequest, frame []byte, entry int) *partialProduce {
 	req, ok := r.decode().(*kmsg.ProduceRequest)
 	if !ok || entry < 0 || len(req.Topics) == 1 && len(req.Topics[0].Partitions) == 1 {

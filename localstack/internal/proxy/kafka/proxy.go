@@ -34,14 +34,16 @@ type Proxy struct {
 	Groups  *GroupConfigs
 	SASL    bool // the broker is the emulator, and requires a password
 
-	// Rewrite has functions that change the broker's response to a request.
+	// Rewrite maps an API key to a function that modifies the broker's
+	// responses for that API.
 	Rewrite map[kmsg.Key]func(kmsg.Request, kmsg.Response)
 
 	topics   sync.Map // [16]byte → string, learned from responses
 	progress groupProgress
 }
 
-// Topic returns the name of a topic ID that a response has shown, or "".
+// Topic returns the name of the topic with that ID, or "" if no response has
+// mentioned it yet.
 func (k *Proxy) Topic(id [16]byte) string {
 	name, _ := k.topics.Load(id)
 	s, _ := name.(string)
@@ -55,8 +57,8 @@ type kafkaLink struct {
 	*Proxy
 	toServer, toClient proxy.Writer
 
-	held    *fault.Injection // the fault that delays the next request; request goroutine only
-	partial *partialProduce  // replaces the next request; request goroutine only
+	held    *fault.Injection // the fault that delays the next request; used only by the request goroutine
+	partial *partialProduce  // replaces the next request; used only by the request goroutine
 	session map[string]map[[16]byte]struct{}
 
 	mu   sync.Mutex
@@ -74,7 +76,7 @@ type kafkaOpen struct {
 	key, version int16
 	corr         int32
 	group        string           // the group of a ShareFetch
-	request      kmsg.Request     // if the handling of the response needs it
+	request      kmsg.Request     // the decoded request, if handling the response needs it
 	lost         *fault.Injection // the fault that drops the response
 	partial      *partialProduce  // has the failed partition to add to the response
 	refusedAcks  []sharePartition // partitions whose acks were replaced by releases
@@ -189,7 +191,9 @@ func (k *kafkaLink) sent(o kafkaOpen) {
 	k.mu.Unlock()
 }
 
-// concerns reports whether a fault matches a request at the time that it is sent.
+// concerns reports whether a fault matches a request that the client is
+// sending. LoseResponse faults on fetches are matched later, against the
+// response.
 func (k *kafkaLink) concerns(i *fault.Injection, r *kafkaRequest, group string) bool {
 	f := i.Fault()
 	if f.API != "" && f.API != kmsg.NameForKey(r.key) {
@@ -269,7 +273,7 @@ func (k *kafkaLink) forwardDelayed(r *kafkaRequest, frame []byte) proxy.Action {
 		k.recordRequest(&open, r)
 		k.sent(open)
 	}
-	i.Answered(true) // before the response can arrive
+	i.Answered(true) // record this first, because the response may arrive at once
 	k.toServer.Write(frame)
 	return proxy.AfterDrop(i)
 }
@@ -325,7 +329,7 @@ func (k *kafkaLink) response(b []byte) (int, proxy.Action) {
 	what := k.decide(frame, open)
 	if what == proxy.Forward {
 		k.noteDeliveries(frame, open)
-		k.toClient.Write(frame) // if that fails, so does the next read
+		k.toClient.Write(frame) // if the write fails, the next read fails too
 		what = proxy.Drop
 	}
 	k.toClient.Write(open.behind)

@@ -19,8 +19,8 @@ type Remote struct {
 	front *Proxy
 
 	mu      sync.Mutex
-	proxies map[string]string // by a node's advertised host:port
-	ids     []string          // proxies by node ID; "" for one that isn't known
+	proxies map[string]string // the proxies' addresses, keyed by a node's advertised host:port
+	ids     []string          // the proxies' addresses, indexed by node ID; "" for an unknown node
 }
 
 // NewRemote returns a Remote. open starts a proxy for a node and returns its address.
@@ -142,7 +142,7 @@ func (n *Remote) proxied(id int32, host *string, port *int32) bool {
 	if at == "" {
 		var err error
 		if at, err = n.open(node, n.Serve); err != nil {
-			return false // the front is closing, or there are no free ports
+			return false // the proxies are being closed, or there are no free ports
 		}
 		n.proxies[node] = at
 	}
@@ -165,7 +165,8 @@ func (n *Remote) proxied(id int32, host *string, port *int32) bool {
 	return true
 }
 
-// kafkaFrame makes the frame of a response.
+// kafkaFrame encodes a response as a frame, with the encoded correlation ID
+// corr.
 func kafkaFrame(resp kmsg.Response, corr []byte) []byte {
 	frame := append(make([]byte, 4, 512), corr...)
 	if resp.IsFlexible() && resp.Key() != keyAPIVersions {

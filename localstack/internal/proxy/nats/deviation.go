@@ -9,12 +9,13 @@ import (
 // delivery is the part of an ack subject that identifies a delivery.
 type delivery struct {
 	consumer    string // STREAM/CONSUMER
-	sequence    string // in the stream
+	sequence    string // the message's sequence number in the stream
 	redelivered bool
 }
 
-// parseAckSubject reads $JS.ACK.[DOMAIN.ACCOUNT.]STREAM.CONSUMER.DELIVERIES.SEQUENCE, which
-// three or more further tokens follow.
+// parseAckSubject parses a subject of the form
+// $JS.ACK.[DOMAIN.ACCOUNT.]STREAM.CONSUMER.DELIVERIES.SEQUENCE.…, with at least
+// three more tokens at the end.
 func parseAckSubject(subject []byte) (d delivery, ok bool) {
 	tokens := strings.Split(string(subject[len(ackPrefix):]), ".")
 	if len(tokens) >= 9 {
@@ -35,12 +36,13 @@ func (n *natsLink) noteDelivery(ackSubject []byte) {
 	}
 }
 
-// maxLostRepeats limits the dropped repeats of an ack, so that a client that
-// retries until it gets a response can finish.
+// maxLostRepeats is how many retries of a lost ack are dropped too. The limit
+// lets a client finish if it retries until it gets a response.
 const maxLostRepeats = 10
 
-// losesAck offers to lose the ack of a first delivery, and reports whether f must be dropped.
-// The repeats are lost too, because a repeat would prevent the redelivery.
+// losesAck reports whether the ack f must be dropped. It drops the ack of a
+// first delivery if the deviator selects fault.LoseAck. It also drops the
+// client's retries of that ack, because a retry would prevent the redelivery.
 func (n *natsLink) losesAck(f *natsFrame) bool {
 	if !n.faults.HasDeviator() || len(f.payload) > 0 && string(f.payload) != "+ACK" {
 		return false

@@ -16,7 +16,8 @@ type natsFrame struct {
 
 type natsVerb uint8
 
-// The verbs that the proxy needs to know; all others pass as natsOther.
+// The verbs that the proxy inspects. Any other verb is natsOther, and is
+// forwarded unchanged.
 const (
 	natsOther natsVerb = iota
 	natsPub

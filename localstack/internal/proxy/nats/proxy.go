@@ -35,7 +35,7 @@ type natsLink struct {
 
 	lostAcks map[string]int // ack subject → repeats still to drop; used only by the request goroutine
 
-	maxPayload atomic.Int64 // from the server's INFO; 0 before
+	maxPayload atomic.Int64 // from the server's INFO; 0 until that has arrived
 
 	waiting atomic.Int32 // len(lost), readable without the lock
 	mu      sync.Mutex
@@ -59,7 +59,8 @@ func Serve(l *proxy.Link, faults *fault.Set, trace *proxy.Tracer) {
 	)
 }
 
-// natsStep returns a step function for proxy.Pump.
+// natsStep returns a step function for proxy.Pump, which parses each frame and
+// lets decide choose its action.
 func natsStep(decide func(*natsFrame, []byte) proxy.Action) func([]byte) (int, proxy.Action) {
 	var f natsFrame
 	return func(b []byte) (int, proxy.Action) {
@@ -71,12 +72,12 @@ func natsStep(decide func(*natsFrame, []byte) proxy.Action) func([]byte) (int, p
 	}
 }
 
-// requests is natsStep for the client's frames. A message over the server's limit is
-// forwarded as it arrives instead of being buffered, so that the server refuses it on
-// reading its control line.
+// requests returns the step function for the client's frames. A message over
+// the server's size limit is forwarded as it arrives instead of being buffered,
+// so that the server can refuse it as soon as it reads the control line.
 func (n *natsLink) requests() func([]byte) (int, proxy.Action) {
 	var f natsFrame
-	passing := 0 // remaining bytes of such a message
+	passing := 0 // the bytes that remain of an oversized message
 	return func(b []byte) (int, proxy.Action) {
 		if passing == 0 {
 			size := parseNATS(b, &f)
@@ -214,7 +215,7 @@ func (n *natsLink) forwardDelayed(i *fault.Injection, raw []byte) {
 		case <-n.Done:
 			return
 		}
-		i.Answered(true) // before the response can arrive
+		i.Answered(true) // record this first, because the response may arrive at once
 		n.toServer.Write(raw)
 		if i.Fault().Cut {
 			n.Cut()
@@ -274,7 +275,8 @@ func natsRefused(f *natsFrame) bool {
 	return json.Unmarshal(f.payload, &answer) == nil && answer.Error != nil
 }
 
-// sidOf finds the subscription that would get a response.
+// sidOf returns the ID of the client's subscription that matches the reply
+// subject.
 func (n *natsLink) sidOf(reply []byte) (string, bool) {
 	if len(reply) == 0 {
 		return "", false

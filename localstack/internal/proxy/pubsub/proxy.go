@@ -40,7 +40,7 @@ type Proxy struct {
 	end        context.CancelFunc
 	wg         sync.WaitGroup
 
-	topics sync.Map // topic by subscription, as full names, learned from responses
+	topics sync.Map // maps a subscription's full name to its topic's; learned from responses
 }
 
 // pubsubMaxMessage limits a gRPC message, in bytes. It exceeds Pub/Sub's request limit of
@@ -81,7 +81,7 @@ func (f *Proxy) Close(ctx context.Context) error {
 		f.behind.Close())
 }
 
-// pubsubCall is a call of a client.
+// pubsubCall is one gRPC call from a client.
 type pubsubCall struct {
 	full, method string
 	request      []byte // the first message
@@ -283,8 +283,8 @@ func (c *pubsubCall) decode() proto.Message {
 	return m
 }
 
-// namesInProto reports whether is accepts any string field of m or of its nested
-// messages. It skips lists and maps.
+// namesInProto reports whether the predicate returns true for any string field
+// of m or of its nested messages. It skips lists and maps.
 func namesInProto(m protoreflect.Message, is func(string) bool) bool {
 	found := false
 	m.Range(func(d protoreflect.FieldDescriptor, v protoreflect.Value) bool {

@@ -16,7 +16,7 @@ type rabbitConfirms struct {
 	above   map[uint64]struct{}   // the confirmed or dropped numbers above low
 	dropped []uint64              // numbers that the broker never saw, in order
 	lost    map[uint64]rabbitLost // numbers whose confirm is to be dropped
-	holes   bool                  // some number must never be confirmed, so cumulative confirms are split
+	holes   bool                  // a fault has dropped a message or its confirm, so cumulative confirms must be split
 }
 
 // rabbitLost is a message whose confirm and return are to be dropped.
@@ -29,7 +29,8 @@ func newRabbitConfirms() *rabbitConfirms {
 	return &rabbitConfirms{low: 1, above: map[uint64]struct{}{}, lost: map[uint64]rabbitLost{}}
 }
 
-// drop counts a message that the broker does not see, and returns its number.
+// drop records a published message that the proxy doesn't forward, and returns
+// the client's number for it.
 func (c *rabbitConfirms) drop() uint64 {
 	c.sent++
 	c.dropped = append(c.dropped, c.sent)
@@ -38,7 +39,8 @@ func (c *rabbitConfirms) drop() uint64 {
 	return c.sent
 }
 
-// lose counts a message whose confirm is to be dropped.
+// lose records a published message that is forwarded, but whose confirm must be
+// dropped.
 func (c *rabbitConfirms) lose(l rabbitLost) {
 	c.sent++
 	c.holes = true
@@ -68,7 +70,7 @@ func (c *rabbitConfirms) done(tag uint64) {
 	}
 }
 
-// doneTo is done for all numbers up to a tag.
+// doneTo marks all numbers up to tag as confirmed.
 func (c *rabbitConfirms) doneTo(tag uint64) {
 	for c.low <= tag {
 		if len(c.above) == 0 {
@@ -79,9 +81,9 @@ func (c *rabbitConfirms) doneTo(tag uint64) {
 	}
 }
 
-// confirm processes a confirm from the broker. If same is true, the frame is forwarded
-// unchanged; otherwise instead has the frames that replace it. cut means that a fault
-// also ends the connection.
+// confirm processes a confirm from the broker. If same is true, the caller
+// forwards the frame unchanged. Otherwise the result named instead holds the
+// frames that replace it. cut is true if a fault also ends the connection.
 func (c *rabbitConfirms) confirm(channel uint16, m amqp.Method, args []byte) (instead []byte, same, cut bool) {
 	d := amqp.NewDecoder(args)
 	tag, multiple := c.client(d.Uint64()), d.Bit()
@@ -116,22 +118,23 @@ func (c *rabbitConfirms) confirm(channel uint16, m amqp.Method, args []byte) (in
 	return instead, false, cut
 }
 
-// confirmFrame makes a confirm of one message.
+// confirmFrame builds an ack or nack frame for a single message.
 func confirmFrame(channel uint16, m amqp.Method, tag uint64) []byte {
 	return methodFrame(channel, m, func(b []byte) []byte {
 		return append(binary.BigEndian.AppendUint64(b, tag), 0) // neither multiple nor requeue
 	})
 }
 
-// returned reports whether a basic.return is for a message whose responses are to be
-// dropped. A return has no number, but comes right before its message's confirm.
+// returned reports whether a basic.return is for a message whose responses are
+// to be dropped. A return has no sequence number, so it is matched by exchange
+// and routing key. It arrives right before its message's confirm.
 func (c *rabbitConfirms) returned(args []byte) bool {
 	if len(c.lost) == 0 {
 		return false
 	}
 	d := amqp.NewDecoder(args)
 	d.Uint16()
-	d.Short() // the reason
+	d.Short() // skip the reply text
 	exchange, key := string(d.Short()), string(d.Short())
 	for _, l := range c.lost {
 		if l.exchange == exchange && l.key == key {
@@ -141,8 +144,8 @@ func (c *rabbitConfirms) returned(args []byte) bool {
 	return false
 }
 
-// refused records a rejection for each fault that is waiting for a confirm, because none
-// will arrive.
+// refused is called when the channel closes, after which no confirm can arrive.
+// It records a rejection for each fault that is waiting to drop a confirm.
 func (c *rabbitConfirms) refused() {
 	for n, l := range c.lost {
 		l.injection.Answered(false)

@@ -7,8 +7,7 @@ import (
 	"github.com/onceline/onceline/localstack/rabbitmq/amqp"
 )
 
-// hasAnswer reports whether a request has a response that a fault could drop. The caller
-// holds the link's mu.
+// hasAnswer reports whether a request has a response that a fault could drop.
 func hasAnswer(ch *rabbitChannel, m amqp.Method, args []byte) bool {
 	d := amqp.NewDecoder(args)
 	bits := func(strings, n int) bool { // skips some short strings, and returns the last of n bits
@@ -78,7 +77,7 @@ func publishArgs(args []byte) (flags byte, exchange, key string) {
 	return d.Uint8(), exchange, key
 }
 
-// concernsLocked reports whether a request refers to the named entity. The caller holds r.mu.
+// concernsLocked reports whether a request refers to the named entity.
 func (r *rabbitLink) concernsLocked(ch *rabbitChannel, m amqp.Method, args []byte, name string) bool {
 	if m == amqp.BasicPublish {
 		_, exchange, key := publishArgs(args)
@@ -94,8 +93,8 @@ func (r *rabbitLink) concernsLocked(ch *rabbitChannel, m amqp.Method, args []byt
 	return slices.Contains(names, name)
 }
 
-// entitiesLocked returns the names of the queues, exchanges and keys in a request. The caller
-// holds r.mu.
+// entitiesLocked returns the names of the queues, exchanges and routing keys in
+// a request.
 func (r *rabbitLink) entitiesLocked(ch *rabbitChannel, m amqp.Method, args []byte) []string {
 	d := amqp.NewDecoder(args)
 	switch m {
@@ -126,8 +125,9 @@ func (r *rabbitLink) entitiesLocked(ch *rabbitChannel, m amqp.Method, args []byt
 	return nil
 }
 
-// rabbitRuns limits how many runs a channel remembers. At the limit the older half is
-// dropped, so the settles of very old deliveries no longer match by queue.
+// rabbitRuns limits the entries in rabbitChannel.deliveries. At the limit the
+// older half is dropped, so Fault.Match can no longer select the settles of
+// very old deliveries by their queue.
 const rabbitRuns = 1 << 14
 
 // delivered records the queue that a delivery came from.

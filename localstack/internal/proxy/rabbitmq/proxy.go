@@ -12,7 +12,7 @@ import (
 	"github.com/onceline/onceline/localstack/rabbitmq/amqp"
 )
 
-// Proxy is the state that the links to all nodes of one RabbitMQ share.
+// Proxy is the state that the links to all nodes of one RabbitMQ cluster share.
 type Proxy struct {
 	Faults *fault.Set
 	Trace  *proxy.Tracer
@@ -52,9 +52,9 @@ type rabbitLink struct {
 	*Proxy
 	toServer, toClient proxy.Writer
 
-	greeted bool             // the client's protocol header has been forwarded; request goroutine only
-	held    *fault.Injection // the fault to apply to the next request; request goroutine only
-	last    bool             // forward the next frame, then end the link; request goroutine only
+	greeted bool             // the client's protocol header has been forwarded; used only by the request goroutine
+	held    *fault.Injection // the fault to apply to the next request; used only by the request goroutine
+	last    bool             // forward the next frame, then end the link; used only by the request goroutine
 
 	mu       sync.Mutex
 	channels map[uint16]*rabbitChannel
@@ -85,7 +85,8 @@ type rabbitChannel struct {
 	clientCloses, brokerCloses bool
 }
 
-// rabbitRun is a run of deliveries from one queue, starting at the tag from.
+// rabbitRun records that consecutive deliveries, starting at the tag from, came
+// from one queue.
 type rabbitRun struct {
 	from  uint64
 	queue string
@@ -99,7 +100,8 @@ type rabbitContent struct {
 	left   uint64
 }
 
-// begin starts a message, to whose frames the action what applies.
+// begin starts tracking a message, and sets the action for its header and body
+// frames.
 func (c *rabbitContent) begin(what proxy.Action) { *c = rabbitContent{what: what, open: true} }
 
 // next records a header or body frame, and returns its action.
@@ -119,7 +121,7 @@ func (c *rabbitContent) next(f amqp.Frame) proxy.Action {
 	return what
 }
 
-// channelLocked returns a channel's state, and creates it if necessary. The caller holds r.mu.
+// channelLocked returns a channel's state, and creates it if necessary.
 func (r *rabbitLink) channelLocked(id uint16) *rabbitChannel {
 	ch := r.channels[id]
 	if ch == nil {
@@ -129,7 +131,8 @@ func (r *rabbitLink) channelLocked(id uint16) *rabbitChannel {
 	return ch
 }
 
-// Serve serves a link in the protocol that its client speaks.
+// Serve serves a link until it ends. The client's first byte selects AMQP 0-9-1
+// or the stream protocol.
 func Serve(l *proxy.Link, front *Proxy) {
 	r := &rabbitLink{
 		Link: l, Proxy: front, channels: map[uint16]*rabbitChannel{},
@@ -197,8 +200,8 @@ func methodFrame(channel uint16, m amqp.Method, args func([]byte) []byte) []byte
 	return amqp.EndFrame(b, 0)
 }
 
-// closing builds the frame that closes a channel, or the connection if channel is 0.
-// cause is the request that it blames.
+// closing builds the frame that closes a channel, or the connection if channel
+// is 0. cause is the method that the frame reports as having failed.
 func closing(channel uint16, code int, cause amqp.Method) []byte {
 	m := amqp.ChannelClose
 	if channel == 0 {

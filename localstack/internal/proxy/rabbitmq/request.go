@@ -76,8 +76,8 @@ func (r *rabbitLink) clientMethodWhileClosingLocked(ch *rabbitChannel, f amqp.Fr
 	return proxy.Drop
 }
 
-// injectFaultLocked applies the matching fault, if any, to a request with the method m. The caller
-// holds r.mu.
+// injectFaultLocked applies the matching fault, if any, to a request with the
+// method m, and returns the action for its frame.
 func (r *rabbitLink) injectFaultLocked(ch *rabbitChannel, f amqp.Frame, m amqp.Method, frame []byte) proxy.Action {
 	args := f.Payload[4:]
 	inj := r.held
@@ -142,8 +142,8 @@ func (r *rabbitLink) matchFaultLocked(ch *rabbitChannel, m amqp.Method, args []b
 	return nil
 }
 
-// forwardDelayedLocked waits for the fault's delay and then forwards the request. The caller holds
-// r.mu, which is released during the wait.
+// forwardDelayedLocked waits for the fault's delay and then forwards the
+// request. It releases r.mu during the wait.
 func (r *rabbitLink) forwardDelayedLocked(ch *rabbitChannel, m amqp.Method, args []byte, inj *fault.Injection, frame []byte) proxy.Action {
 	r.mu.Unlock()
 	defer r.mu.Lock()
@@ -162,7 +162,7 @@ func (r *rabbitLink) forwardDelayedLocked(ch *rabbitChannel, m amqp.Method, args
 		cut = false
 	}
 	r.mu.Unlock()
-	inj.Answered(true) // before the response can arrive
+	inj.Answered(true) // record this first, because the response may arrive at once
 	r.toServer.Write(frame)
 	if cut {
 		return proxy.DropAndCut
@@ -170,8 +170,8 @@ func (r *rabbitLink) forwardDelayedLocked(ch *rabbitChannel, m amqp.Method, args
 	return proxy.Drop
 }
 
-// refuseLocked sends an error in response to a request. Earlier frames have already been
-// forwarded. The caller holds r.mu.
+// refuseLocked sends an error in response to a request. Earlier frames have
+// already been forwarded. It releases r.mu while it writes.
 func (r *rabbitLink) refuseLocked(ch *rabbitChannel, id uint16, m amqp.Method, inj *fault.Injection) proxy.Action {
 	f := inj.Fault()
 	code := fault.Codes{Throttled: 506, Denied: amqp.AccessRefused, Unavailable: amqp.ConnectionForced}.For(f)
@@ -217,8 +217,8 @@ func (r *rabbitLink) sendInjected(id uint16, frame []byte) {
 	r.toClient.Write(frame)
 }
 
-// recordRequestLocked records the parts of a request that are needed to interpret later frames. The
-// caller holds r.mu.
+// recordRequestLocked records the parts of a request that are needed to
+// interpret later frames.
 func (r *rabbitLink) recordRequestLocked(ch *rabbitChannel, m amqp.Method, args []byte) {
 	d := amqp.NewDecoder(args)
 	switch m {

@@ -10,7 +10,7 @@ import (
 // has inspected before any other goroutine can write to the client.
 func (r *rabbitLink) responses() {
 	buf := make([]byte, proxy.PumpBuffer)
-	var other []byte // replaces the chunk if any frame is changed
+	var other []byte // the output to send instead of buf, if any frame is changed
 	for have := 0; ; {
 		n, err := r.Server.Read(buf[have:])
 		have += n
@@ -61,8 +61,8 @@ func (r *rabbitLink) responses() {
 	}
 }
 
-// responseLocked chooses the action for a broker's frame. ours has the injected frames that
-// follow it, or that replace it if it is dropped. The caller holds r.mu.
+// responseLocked chooses the action for a broker's frame. ours holds injected
+// frames to send after that frame, or in its place if it is dropped.
 func (r *rabbitLink) responseLocked(f amqp.Frame) (ours []byte, what proxy.Action) {
 	m := method(f)
 	if m == 0 {
@@ -170,7 +170,7 @@ func (r *rabbitLink) deliveryActionLocked(ch *rabbitChannel, m amqp.Method, args
 	if r.Faults.Armed() == nil {
 		return proxy.Forward
 	}
-	d.Uint8() // redelivered
+	d.Uint8() // skip the redelivered flag
 	exchange, key := string(d.Short()), string(d.Short())
 	i := r.Faults.StrikeHandout(m.String(), func(name string) bool {
 		return name == queue || name == exchange || name == key
@@ -182,8 +182,8 @@ func (r *rabbitLink) deliveryActionLocked(ch *rabbitChannel, m amqp.Method, args
 	return proxy.AfterDrop(i)
 }
 
-// recordResponseLocked records queue names and consumer tags from the broker's responses. The caller
-// holds r.mu.
+// recordResponseLocked records queue names and consumer tags from the broker's
+// responses.
 func (r *rabbitLink) recordResponseLocked(ch *rabbitChannel, m amqp.Method, args []byte) {
 	d := amqp.NewDecoder(args)
 	switch m {

@@ -32,7 +32,7 @@ const (
 	streamConsumerUpdate   = 26
 	streamStats            = 28
 
-	streamResponse = 0x8000 // is set in the key of a response
+	streamResponse = 0x8000 // this bit is set in the key of a response
 )
 
 // Codes of the stream protocol.
@@ -107,7 +107,7 @@ func (f *streamFrame) answered() bool {
 	return f.key&streamResponse == 0
 }
 
-// ops returns the classes of a request.
+// ops returns the operation classes by which faults select the request.
 func (f *streamFrame) ops() fault.Ops {
 	switch f.key {
 	case streamPublish:
@@ -125,16 +125,16 @@ func (f *streamFrame) ops() fault.Ops {
 	return 0
 }
 
-// published returns the publisher of a Publish and the numbers of its messages.
+// published returns the publisher ID and the publishing IDs in a Publish frame.
 func (f *streamFrame) published() (publisher uint8, ids []uint64) {
 	c := streamCursor{b: f.body}
 	publisher = c.u8()
 	for n := c.u32(); n > 0 && !c.bad; n-- {
 		id := c.u64()
 		if f.version >= 2 {
-			c.str() // the filter's value
+			c.str() // skip the filter value
 		}
-		if len(c.b) > 0 && c.b[0]&0x80 != 0 { // several messages, compressed
+		if len(c.b) > 0 && c.b[0]&0x80 != 0 { // a sub-entry batch, which holds several messages
 			c.take(1 + 2 + 4)
 		}
 		c.take(int(c.u32()))
@@ -191,7 +191,8 @@ func (f *streamFrame) refusal(code uint16) []byte {
 	return endStreamFrame(b)
 }
 
-// head begins a frame of this key and version; endStreamFrame ends it.
+// head appends the start of a frame with f's key and version. endStreamFrame
+// completes the frame.
 func (f *streamFrame) head(b []byte) []byte {
 	b = append(b, 0, 0, 0, 0)
 	b = binary.BigEndian.AppendUint16(b, f.key)

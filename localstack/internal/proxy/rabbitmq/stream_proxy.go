@@ -15,14 +15,14 @@ import (
 // localstack/rabbitmq/stream.
 type rabbitStream struct {
 	*rabbitLink
-	spoken bool             // the client uses the stream protocol; request goroutine only
-	held   *fault.Injection // the fault to apply to the next request; request goroutine only
-	again  bool             // a response is being handled again, after FlushFirst; response goroutine only
+	spoken bool             // the client uses the stream protocol; used only by the request goroutine
+	held   *fault.Injection // the fault to apply to the next request; used only by the request goroutine
+	again  bool             // a response is being handled again, after FlushFirst; used only by the response goroutine
 
 	mu           sync.Mutex
 	publishers   map[uint8]string                // stream by publisher ID
 	subs         map[uint8]string                // stream by subscription ID
-	lost         map[uint32]*fault.Injection     // by the correlation ID of the request
+	lost         map[uint32]*fault.Injection     // the faults that drop responses, by the request's correlation ID
 	lostConfirms map[rabbitSent]*fault.Injection // messages whose confirm is to be dropped
 }
 
@@ -76,7 +76,7 @@ func (s *rabbitStream) request(b []byte) (int, proxy.Action) {
 		case <-s.Done:
 			return size, proxy.DropAndCut
 		}
-		inj.Answered(true) // before the response can arrive
+		inj.Answered(true) // record this first, because the response may arrive at once
 		s.toServer.Write(b[:size])
 	case fault.Error:
 		code := uint16(fault.Codes{Denied: streamAccessRefused, Unavailable: streamUnavailable}.For(inj.Fault()))
@@ -92,7 +92,7 @@ func (s *rabbitStream) request(b []byte) (int, proxy.Action) {
 
 func (s *rabbitStream) matchFault(f *streamFrame, stream string) *fault.Injection {
 	concerns := func(name string) bool { return name == stream }
-	if f.key == streamPublish { // a fault on one entry fails the whole frame here
+	if f.key == streamPublish { // in this proxy, a fault with Fault.Entry fails the whole frame
 		_, ids := f.published()
 		i, _ := s.Faults.StrikeBatch(f.ops(), f.name(), concerns, len(ids))
 		return i
@@ -222,7 +222,7 @@ func (s *rabbitStream) confirm(f *streamFrame) proxy.Action {
 	s.again = false
 	width := 8
 	if f.key == streamPublishError {
-		width += 2 // the code
+		width += 2 // each entry also has an error code
 	}
 	c := streamCursor{b: f.body}
 	publisher, n := c.u8(), c.u32()

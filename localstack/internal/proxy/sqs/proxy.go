@@ -66,7 +66,8 @@ func (f *Proxy) Close(ctx context.Context) error {
 	return errors.Join(err, proxy.WaitFor(ctx, "requests to SQS", func() { f.wg.Wait(); f.listener.Conns.Wait() }))
 }
 
-// sqsRequest is a request of a client.
+// sqsRequest is a client's request, with the operation and queue name that
+// faults match.
 type sqsRequest struct {
 	op, queue string
 	body      []byte
@@ -204,7 +205,7 @@ func sqsApplied(op string, status int, answer []byte) bool {
 		return true
 	}
 	var batch struct{ Successful []struct{} }
-	if json.Unmarshal(answer, &batch) != nil { // XML
+	if json.Unmarshal(answer, &batch) != nil { // the query protocol responds in XML
 		return bytes.Contains(answer, []byte("ResultEntry>"))
 	}
 	return len(batch.Successful) > 0
