@@ -24,9 +24,9 @@ type modelled = emulator.Modelled
 // Project is the Google Cloud project in Pub/Sub URLs. The emulators accept any project.
 const Project = "onceline"
 
-// asDocumented is the version that the cloud emulators report: the date of the vendor
-// documentation that they follow.
-const asDocumented = "model, as documented in November 2026"
+// cloudEmulatorVersion is the version that the cloud emulators report: the date
+// of the vendor documentation that they follow.
+const cloudEmulatorVersion = "model, as documented in November 2026"
 
 // StartSQS runs the Amazon SQS emulator and returns when it is ready for clients.
 // Package [sqs] describes it.
@@ -55,21 +55,21 @@ func StartRabbitMQ(_ context.Context, options ...rabbitmq.Option) (*Model, error
 }
 
 func (o Options) startSQS() (*Model, error) {
-	return o.serve(SQSName, asDocumented, func(trace *proxy.Tracer) (emulator.Model, error) {
+	return o.serve(SQSName, cloudEmulatorVersion, func(trace *proxy.Tracer) (emulator.Model, error) {
 		s := sqs.New(append(withOption(o.SQS, o.Quotas, sqs.Quotas()), sqs.Trace(trace.Line), sqs.TraceWhen(trace.On))...)
-		return queues{s}, setUp(o.SetupSQS, s)
+		return checkedSQS{s}, setUp(o.SetupSQS, s)
 	})
 }
 
 func (o Options) startPubSub() (*Model, error) {
-	return o.serve(PubSubName, asDocumented, func(trace *proxy.Tracer) (emulator.Model, error) {
+	return o.serve(PubSubName, cloudEmulatorVersion, func(trace *proxy.Tracer) (emulator.Model, error) {
 		s := pubsub.New(append(withOption(o.PubSub, o.Quotas, pubsub.Quotas()), pubsub.Trace(trace.Line), pubsub.TraceWhen(trace.On))...)
 		return s, setUp(o.SetupPubSub, s)
 	})
 }
 
 func (o Options) startServiceBus() (*Model, error) {
-	return o.serve(ServiceBusName, asDocumented, func(trace *proxy.Tracer) (emulator.Model, error) {
+	return o.serve(ServiceBusName, cloudEmulatorVersion, func(trace *proxy.Tracer) (emulator.Model, error) {
 		s := servicebus.New(append(withOption(o.ServiceBus, o.Quotas, servicebus.Quotas()), servicebus.Trace(trace.Line), servicebus.TraceWhen(trace.On))...)
 		return s, setUp(o.SetupServiceBus, s)
 	})
@@ -81,7 +81,7 @@ func (o Options) startRabbitMQ() (*Model, error) {
 		version = release.Version() + ", model"
 	}
 	return o.serve(RabbitMQName, version, func(trace *proxy.Tracer) (emulator.Model, error) {
-		m := new(rabbit)
+		m := new(rabbitWithStreams)
 		m.streams = stream.New(stream.Version(release.Version()), stream.Advertise(o.Advertise, 0),
 			stream.Trace(trace.Line), stream.TraceWhen(trace.On),
 			stream.Authenticate(func(user, password string) bool { return m.Authenticate(user, password) }),
@@ -128,11 +128,11 @@ func (o Options) serve(name, version string, build func(*proxy.Tracer) (emulator
 	return &Model{e}, nil
 }
 
-// queues wraps the SQS emulator to reject faults with an unknown API name or an invalid
-// HTTP status.
-type queues struct{ *sqs.Server }
+// checkedSQS wraps the SQS emulator to reject faults with an unknown API name
+// or an invalid HTTP status.
+type checkedSQS struct{ *sqs.Server }
 
-func (q queues) Inject(f Fault) *Injection {
+func (q checkedSQS) Inject(f Fault) *Injection {
 	var err error
 	if f.API != "" {
 		err = sqs.CheckAPI(f.API)
@@ -143,20 +143,22 @@ func (q queues) Inject(f Fault) *Injection {
 	return q.Faults().Inject(f, err)
 }
 
-// rabbit combines RabbitMQ's AMQP and stream servers, which share one clock and one set
-// of faults.
-type rabbit struct {
+// rabbitWithStreams combines RabbitMQ's AMQP and stream servers, which share
+// one clock and one set of faults.
+type rabbitWithStreams struct {
 	*rabbitmq.Server
 	streams *stream.Server
 }
 
-func (r *rabbit) Entities() []Entity { return append(r.Server.Entities(), r.streams.Entities()...) }
+func (r *rabbitWithStreams) Entities() []Entity {
+	return append(r.Server.Entities(), r.streams.Entities()...)
+}
 
-func (r *rabbit) Restart(kill bool) {
+func (r *rabbitWithStreams) Restart(kill bool) {
 	r.Server.Restart(kill)
 	r.streams.Restart(kill)
 }
 
-func (r *rabbit) Close(ctx context.Context) error {
+func (r *rabbitWithStreams) Close(ctx context.Context) error {
 	return errors.Join(r.Server.Close(ctx), r.streams.Close(ctx))
 }

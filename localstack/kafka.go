@@ -44,7 +44,7 @@ func (o KafkaOption) unwrap() kafka.Option {
 // StartKafka runs the Kafka emulator in this process and returns when it is ready for
 // clients. Package [kafka] describes it.
 func StartKafka(ctx context.Context, options ...KafkaOption) (*Kafka, error) {
-	e, err := kafka.Start(ctx, each(options, KafkaOption.unwrap)...)
+	e, err := kafka.Start(ctx, convertAll(options, KafkaOption.unwrap)...)
 	if err != nil {
 		return nil, err
 	}

@@ -27,7 +27,7 @@ func (o NATSOption) unwrap() nats.Option {
 // StartNATS runs the NATS server in this process and returns when it is ready for
 // clients. Package [nats] describes what survives a restart.
 func StartNATS(ctx context.Context, options ...NATSOption) (*NATS, error) {
-	e, err := nats.Start(ctx, each(options, NATSOption.unwrap)...)
+	e, err := nats.Start(ctx, convertAll(options, NATSOption.unwrap)...)
 	if err != nil {
 		return nil, err
 	}

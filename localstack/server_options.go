@@ -59,8 +59,8 @@ type rabbitServerOption struct{ option servers.RabbitMQServerOption }
 func (o rabbitServerOption) rabbitServer() servers.RabbitMQServerOption { return o.option }
 func (o ServerOption) rabbitServer() servers.RabbitMQServerOption       { return o.unwrap() }
 
-// each converts a list of options.
-func each[From, To any](options []From, convert func(From) To) []To {
+// convertAll converts a list of options.
+func convertAll[From, To any](options []From, convert func(From) To) []To {
 	out := make([]To, len(options))
 	for i, o := range options {
 		out[i] = convert(o)

@@ -53,7 +53,7 @@ func (c *Clock) AfterFunc(d time.Duration, f func()) *Timer {
 	t := &Timer{clock: c, at: c.nowLocked().Add(d), run: f, index: -1}
 	if !c.closed {
 		heap.Push(&c.due, t)
-		c.armLocked()
+		c.resetRealTimerLocked()
 	}
 	return t
 }
@@ -68,7 +68,7 @@ func (t *Timer) Stop() bool {
 		return false
 	}
 	heap.Remove(&c.due, t.index)
-	c.armLocked()
+	c.resetRealTimerLocked()
 	return true
 }
 
@@ -86,7 +86,7 @@ func (c *Clock) Advance(d time.Duration) {
 		c.callLocked(t)
 	}
 	c.ahead += max(end.Sub(c.nowLocked()), 0)
-	c.armLocked()
+	c.resetRealTimerLocked()
 }
 
 // Skew sets the clock ahead by d, or back if d is negative. The due times of
@@ -96,7 +96,7 @@ func (c *Clock) Skew(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.ahead += d
-	c.armLocked()
+	c.resetRealTimerLocked()
 }
 
 // callLocked releases the lock while it calls t's function.
@@ -116,11 +116,12 @@ func (c *Clock) Close() {
 		t.index = -1
 	}
 	c.due = nil
-	c.armLocked()
+	c.resetRealTimerLocked()
 }
 
-// armLocked sets the real timer to fire when the earliest timer is due.
-func (c *Clock) armLocked() {
+// resetRealTimerLocked sets the real timer to fire when the earliest timer is
+// due.
+func (c *Clock) resetRealTimerLocked() {
 	if c.next != nil {
 		c.next.Stop()
 		c.next = nil
@@ -137,7 +138,7 @@ func (c *Clock) runDueTimers() {
 	for len(c.due) > 0 && !c.due[0].at.After(c.nowLocked()) {
 		c.callLocked(heap.Pop(&c.due).(*Timer))
 	}
-	c.armLocked()
+	c.resetRealTimerLocked()
 }
 
 // timers is a heap ordered by due time. The order of equal times is undefined.

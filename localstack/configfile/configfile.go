@@ -75,9 +75,9 @@ type sections struct {
 func Load(paths ...string) (*Config, error) {
 	var s sections
 	for _, path := range paths {
-		text, err := read(path)
+		text, err := readFile(path)
 		if err == nil {
-			err = s.add(path, text)
+			err = s.addFile(path, text)
 		}
 		if err != nil {
 			return nil, err
@@ -86,7 +86,7 @@ func Load(paths ...string) (*Config, error) {
 	return s.config()
 }
 
-func read(path string) ([]byte, error) {
+func readFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -106,15 +106,15 @@ func read(path string) ([]byte, error) {
 	return text, nil
 }
 
-func (s *sections) add(file string, text []byte) error {
+func (s *sections) addFile(file string, text []byte) error {
 	root, err := parse(file, text)
 	switch {
 	case err != nil:
 		return err
-	case root.has("UserConfig"):
+	case root.hasAnyKey("UserConfig"):
 		return s.ServiceBus.addMicrosoft(root)
-	case root.has("rabbit_version", "rabbitmq_version", "vhosts", "users", "exchanges", "queues", "policies") &&
-		!root.has("sqs", "pubsub", "servicebus", "rabbitmq", "nats", "kafka"):
+	case root.hasAnyKey("rabbit_version", "rabbitmq_version", "vhosts", "users", "exchanges", "queues", "policies") &&
+		!root.hasAnyKey("sqs", "pubsub", "servicebus", "rabbitmq", "nats", "kafka"):
 		root.tolerateUnknownKeys(&s.ignoredKeys) // RabbitMQ ignores unknown keys too
 		return root.decode(&s.RabbitMQ)
 	}
@@ -138,8 +138,8 @@ func (c *Config) warn(at position, format string, args ...any) {
 	c.Warnings = append(c.Warnings, at.errorf(format, args...).Error())
 }
 
-// login records an account in Logins, unless the broker already has one.
-func (c *Config) login(broker, user, password string) {
+// recordLogin records an account in Logins, unless the broker already has one.
+func (c *Config) recordLogin(broker, user, password string) {
 	if _, ok := c.Logins[broker]; !ok {
 		c.Logins[broker] = Login{user, password}
 	}

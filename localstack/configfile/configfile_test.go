@@ -177,7 +177,7 @@ func FuzzFile(f *testing.F) {
 	f.Fuzz(func(t *testing.T, isJSON bool, text []byte) {
 		var s sections
 		var c *Config
-		err := s.add(map[bool]string{true: "a.json", false: "a.yaml"}[isJSON], text)
+		err := s.addFile(map[bool]string{true: "a.json", false: "a.yaml"}[isJSON], text)
 		if err == nil {
 			c, err = s.config()
 		}

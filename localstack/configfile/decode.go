@@ -10,33 +10,34 @@ import (
 	"strings"
 )
 
-// fold normalises a key, so that lockDuration, LockDuration and lock_duration
-// compare equal.
-func fold(key string) string { return strings.ToLower(separators.Replace(key)) }
+// normalizeKey normalises a key, so that lockDuration, LockDuration and
+// lock_duration compare equal.
+func normalizeKey(key string) string { return strings.ToLower(separators.Replace(key)) }
 
 var separators = strings.NewReplacer("_", "", "-", "")
 
-// has reports whether n is a mapping with one of the keys.
-func (n *node) has(keys ...string) bool {
+// hasAnyKey reports whether n is a mapping with one of the keys.
+func (n *node) hasAnyKey(keys ...string) bool {
 	m, _ := n.value.(mapping)
 	return slices.ContainsFunc(m, func(child *node) bool {
-		return slices.ContainsFunc(keys, func(key string) bool { return fold(key) == fold(child.key) })
+		return slices.ContainsFunc(keys, func(key string) bool { return normalizeKey(key) == normalizeKey(child.key) })
 	})
 }
 
-// plain returns the value as package json would decode it, but with int64 for integers.
-func (n *node) plain() any {
+// plainValue returns the value as package json would decode it, but with int64
+// for integers.
+func (n *node) plainValue() any {
 	switch children := n.value.(type) {
 	case list:
 		out := make([]any, len(children))
 		for i, child := range children {
-			out[i] = child.plain()
+			out[i] = child.plainValue()
 		}
 		return out
 	case mapping:
 		out := map[string]any{}
 		for _, child := range children {
-			out[child.key] = child.plain()
+			out[child.key] = child.plainValue()
 		}
 		return out
 	}
@@ -63,12 +64,12 @@ func (n *node) store(v reflect.Value) error {
 		return n.store(v.Elem())
 	case v.Type() == reflect.TypeFor[mapping]():
 		if !isMapping {
-			return n.want("a mapping")
+			return n.typeError("a mapping")
 		}
 		v.Set(reflect.ValueOf(members))
 	case kind == reflect.Slice:
 		if !isList {
-			return n.want("a list")
+			return n.typeError("a list")
 		}
 		for _, item := range items {
 			item.key = "an item of " + n.key
@@ -79,24 +80,24 @@ func (n *node) store(v reflect.Value) error {
 		}
 	case kind == reflect.Struct:
 		if !isMapping && n.value != nil {
-			return n.want("a mapping")
+			return n.typeError("a mapping")
 		}
 		return n.storeFields(members, v)
 	case kind == reflect.String:
 		if isList || isMapping {
-			return n.want("a single value")
+			return n.typeError("a single value")
 		}
 		v.SetString(n.text)
 	case kind == reflect.Bool:
 		b, ok := n.value.(bool)
 		if !ok {
-			return n.want("true or false")
+			return n.typeError("true or false")
 		}
 		v.SetBool(b)
 	default:
 		i, ok := n.value.(int64)
 		if !ok || v.OverflowInt(i) {
-			return n.want(fmt.Sprintf("an integer of at most %d bits", v.Type().Bits()))
+			return n.typeError(fmt.Sprintf("an integer of at most %d bits", v.Type().Bits()))
 		}
 		v.SetInt(i)
 	}
@@ -114,7 +115,7 @@ func (n *node) storeFields(members mapping, v reflect.Value) error {
 		}
 	}
 	for _, child := range members {
-		if i := slices.IndexFunc(known, func(name string) bool { return fold(name) == fold(child.key) }); i >= 0 {
+		if i := slices.IndexFunc(known, func(name string) bool { return normalizeKey(name) == normalizeKey(child.key) }); i >= 0 {
 			if err := child.store(v.FieldByName(known[i])); err != nil {
 				return err
 			}
@@ -157,20 +158,20 @@ var (
 	brokerNames = strings.NewReplacer("pub_sub", "pubsub", "service_bus", "servicebus", "rabbit_mq", "rabbitmq")
 )
 
-// want returns an error that names the expected type. It omits the value, which could be
-// a password.
-func (n *node) want(what string) error {
+// typeError returns an error that names the expected type. It omits the value,
+// which could be a password.
+func (n *node) typeError(what string) error {
 	return n.errorf("%s must be %s", cmp.Or(n.key, "the file"), what)
 }
 
-// texts returns the mapping's values as strings, spelled as in the file. A
+// stringValues returns the mapping's values as strings, spelled as in the file. A
 // nested value becomes JSON.
-func (m mapping) texts() map[string]string {
+func (m mapping) stringValues() map[string]string {
 	out := map[string]string{}
 	for _, n := range m {
 		switch n.value.(type) {
 		case list, mapping:
-			text, _ := json.Marshal(n.plain()) // empty for NaN, which the broker then refuses
+			text, _ := json.Marshal(n.plainValue()) // empty for NaN, which the broker then refuses
 			out[n.key] = string(text)
 		default:
 			out[n.key] = n.text
@@ -183,7 +184,7 @@ func (m mapping) texts() map[string]string {
 // holds only that member. An error can then name the member's line.
 func (m mapping) decodeEach(unmarshal func([]byte) error) error {
 	for _, n := range m {
-		text, err := json.Marshal(map[string]any{n.key: n.plain()})
+		text, err := json.Marshal(map[string]any{n.key: n.plainValue()})
 		if err == nil {
 			err = unmarshal(text)
 		}

@@ -8,7 +8,7 @@ import (
 func load(t *testing.T, file, text string) (*sections, *Config) {
 	t.Helper()
 	var s sections
-	if err := s.add(file, []byte(text)); err != nil {
+	if err := s.addFile(file, []byte(text)); err != nil {
 		t.Fatal(err)
 	}
 	return &s, must(s.config())
@@ -33,7 +33,7 @@ func TestUnknownKeysOfRabbitMQDefinitionsAreWarnings(t *testing.T) {
 	}
 	for _, own := range []string{"rabbitmq: {owner: team}", "rabbitmq: {exchanges: [{name: orders, description: events}]}"} {
 		var s sections
-		err := s.add("onceline.yaml", []byte(own))
+		err := s.addFile("onceline.yaml", []byte(own))
 		if err == nil {
 			_, err = s.config()
 		}
@@ -52,12 +52,12 @@ func TestYAMLMergeKeys(t *testing.T) {
     - {name: d, <<: [*b, *a]}`)
 	var got []string
 	for _, q := range s.SQS.Queues {
-		got = append(got, q.Name+q.Attributes.texts()["VisibilityTimeout"])
+		got = append(got, q.Name+q.Attributes.stringValues()["VisibilityTimeout"])
 	}
 	if strings.Join(got, " ") != "a60 b5 c60 d5" {
 		t.Errorf("queues %q", got)
 	}
-	if err := new(sections).add("a.yaml", []byte("sqs: {<<: 1}")); err == nil || !strings.Contains(err.Error(), "<< must be a mapping") {
+	if err := new(sections).addFile("a.yaml", []byte("sqs: {<<: 1}")); err == nil || !strings.Contains(err.Error(), "<< must be a mapping") {
 		t.Errorf("a merged number: %v", err)
 	}
 }

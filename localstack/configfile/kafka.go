@@ -36,11 +36,11 @@ func (s *kafkaSection) configure(c *Config) error {
 		return s.At.errorf("kafka needs both a user and a password, or neither")
 	}
 	if s.User != "" {
-		c.login(localstack.KafkaName, s.User, s.Password)
+		c.recordLogin(localstack.KafkaName, s.User, s.Password)
 	}
-	c.Options.Kafka = []kafka.Option{kafka.User(s.User, s.Password), kafka.Configs(s.Configs.texts())}
+	c.Options.Kafka = []kafka.Option{kafka.User(s.User, s.Password), kafka.Configs(s.Configs.stringValues())}
 	for _, g := range s.Groups {
-		c.Options.Kafka = append(c.Options.Kafka, kafka.GroupConfigs(g.Name, g.Configs.texts()))
+		c.Options.Kafka = append(c.Options.Kafka, kafka.GroupConfigs(g.Name, g.Configs.stringValues()))
 	}
 	for _, t := range s.Topics {
 		if !kafkaTopicName.MatchString(t.Name) {
@@ -59,7 +59,7 @@ func (s *kafkaSection) configure(c *Config) error {
 func (s *kafkaSection) setup(ctx context.Context, cl *kgo.Client) error {
 	for _, t := range s.Topics {
 		topic := kmsg.CreateTopicsRequestTopic{Topic: t.Name, NumPartitions: int32(*cmp.Or(t.Partitions, new(int16(1)))), ReplicationFactor: -1}
-		for name, value := range t.Configs.texts() {
+		for name, value := range t.Configs.stringValues() {
 			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
 		}
 		req := kmsg.NewPtrCreateTopicsRequest()

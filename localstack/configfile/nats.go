@@ -37,7 +37,7 @@ func (s *natsSection) configure(c *Config) error {
 	case s.MaxPayload < 0 || s.MaxPayload > 64<<20:
 		return s.At.errorf("max_payload must be between 1 byte and 64 MiB")
 	case s.User != "" || s.Token != "":
-		c.login(localstack.NATSName, s.User, s.Password+s.Token)
+		c.recordLogin(localstack.NATSName, s.User, s.Password+s.Token)
 	}
 	c.Options.NATS = []nats.Option{nats.User(s.User, s.Password), nats.Token(s.Token), nats.MaxPayload(s.MaxPayload)}
 	if len(s.Streams) > 0 {
@@ -80,7 +80,7 @@ func decodeAPIFields(to any, fields mapping) error {
 		if text, ok := n.value.(string); ok && slices.Contains(natsDurations, n.key) {
 			d, err := time.ParseDuration(text)
 			if err != nil {
-				return n.want("a duration such as 30s")
+				return n.typeError("a duration such as 30s")
 			}
 			n.value = int64(d)
 		}

@@ -120,7 +120,7 @@ func (p *parser) fromYAML(y *yaml.Node, depth int) (*node, error) {
 		n.value = list(children)
 	case yaml.MappingNode:
 		var m mapping
-		if m, err = pairs(children); err == nil {
+		if m, err = pairsToMapping(children); err == nil {
 			n.value, err = m.withMerged()
 		}
 	default:
@@ -138,8 +138,9 @@ func (p *parser) fromYAML(y *yaml.Node, depth int) (*node, error) {
 	return n, err
 }
 
-// pairs turns alternating keys and values into a mapping. A value gets its key's line.
-func pairs(children []*node) (m mapping, err error) {
+// pairsToMapping turns alternating keys and values into a mapping. A value gets
+// its key's line.
+func pairsToMapping(children []*node) (m mapping, err error) {
 	seen := map[string]int{}
 	for pair := range slices.Chunk(children, 2) {
 		key, value := pair[0], pair[1]
@@ -169,16 +170,16 @@ func (m mapping) withMerged() (mapping, error) {
 	}
 	taken := map[string]bool{}
 	for _, n := range m {
-		taken[fold(n.key)] = true
+		taken[normalizeKey(n.key)] = true
 	}
 	for _, source := range sources {
 		members, ok := source.value.(mapping)
 		if !ok {
-			return nil, merge.want("a mapping or a list of mappings")
+			return nil, merge.typeError("a mapping or a list of mappings")
 		}
 		for _, n := range members {
-			if !taken[fold(n.key)] {
-				m, taken[fold(n.key)] = append(m, n), true
+			if !taken[normalizeKey(n.key)] {
+				m, taken[normalizeKey(n.key)] = append(m, n), true
 			}
 		}
 	}
@@ -219,7 +220,7 @@ func (p *parser) fromJSON(d *json.Decoder, lineAt func(int64) int, depth int) (*
 		}
 		_, _ = d.Token() // the closing bracket
 		if n.value = list(children); token == '{' {
-			n.value, err = pairs(children)
+			n.value, err = pairsToMapping(children)
 		}
 	case json.Number:
 		n.text = token.String()

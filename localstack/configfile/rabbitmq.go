@@ -96,7 +96,7 @@ func (s *rabbitSection) configure(c *Config) error {
 			add(rabbitmq.WithRelease(rabbitmq.V3))
 		case "4":
 		default:
-			return s.Release.want("3 or 4, or a version such as 3.13")
+			return s.Release.typeError("3 or 4, or a version such as 3.13")
 		}
 	}
 	for _, v := range s.Vhosts {
@@ -121,7 +121,7 @@ func (s *rabbitSection) configure(c *Config) error {
 				c.warn(n.position, "policy %q: %s is ignored", p.Name, n.key)
 			}
 		}
-		add(rabbitmq.WithPolicies(rabbitmq.Policy{VHost: cmp.Or(p.Vhost, "/"), Pattern: pattern, ApplyTo: applyTo, Priority: int(p.Priority), Definition: table(p.Definition)}))
+		add(rabbitmq.WithPolicies(rabbitmq.Policy{VHost: cmp.Or(p.Vhost, "/"), Pattern: pattern, ApplyTo: applyTo, Priority: int(p.Priority), Definition: toAMQPTable(p.Definition)}))
 	}
 	users, err := s.users(c)
 	if len(users) > 0 {
@@ -163,7 +163,7 @@ func (s *rabbitSection) users(c *Config) (users []rabbitmq.User, err error) {
 			}
 		}
 		users = append(users, u)
-		c.login(localstack.RabbitMQName, u.Name, u.Password)
+		c.recordLogin(localstack.RabbitMQName, u.Name, u.Password)
 	}
 	return users, nil
 }
@@ -221,7 +221,7 @@ func (s *rabbitSection) setup(server *rabbitmq.Server, streams *stream.Server) e
 			continue
 		}
 		err := server.Bind(rabbitmq.Binding{VHost: cmp.Or(b.Vhost, "/"), Source: b.Source, Destination: b.Destination,
-			ToExchange: toExchange, RoutingKey: b.RoutingKey, Arguments: table(b.Arguments)})
+			ToExchange: toExchange, RoutingKey: b.RoutingKey, Arguments: toAMQPTable(b.Arguments)})
 		if err != nil {
 			return b.At.wrap("binding to", b.Destination, err)
 		}
@@ -235,11 +235,13 @@ func (s *rabbitSection) isStream(vhost, name string) bool {
 	})
 }
 
-func (e rabbitEntity) queueType() string { return cmp.Or(e.Arguments.texts()["x-queue-type"], e.Type) }
+func (e rabbitEntity) queueType() string {
+	return cmp.Or(e.Arguments.stringValues()["x-queue-type"], e.Type)
+}
 
 func (e rabbitEntity) declaration() rabbitmq.Declaration {
 	return rabbitmq.Declaration{VHost: cmp.Or(e.Vhost, "/"), Name: e.Name, Type: cmp.Or(e.Type, "direct"), Durable: e.Durable == nil || *e.Durable,
-		AutoDelete: e.AutoDelete, Internal: e.Internal, Arguments: table(e.Arguments)}
+		AutoDelete: e.AutoDelete, Internal: e.Internal, Arguments: toAMQPTable(e.Arguments)}
 }
 
 func (e rabbitEntity) declareQueue(server *rabbitmq.Server, streams *stream.Server) error {
@@ -254,7 +256,7 @@ func (e rabbitEntity) declareQueue(server *rabbitmq.Server, streams *stream.Serv
 		return fmt.Errorf("no virtual host %q", d.VHost)
 	}
 	args := map[string]string{}
-	for name, value := range e.Arguments.texts() {
+	for name, value := range e.Arguments.stringValues() {
 		if name != "x-queue-type" {
 			args[strings.TrimPrefix(name, "x-")] = value
 		}
@@ -262,7 +264,7 @@ func (e rabbitEntity) declareQueue(server *rabbitmq.Server, streams *stream.Serv
 	return streams.Create(d.VHost, d.Name, args)
 }
 
-func table(m mapping) (t amqp.Table) {
+func toAMQPTable(m mapping) (t amqp.Table) {
 	for _, n := range m {
 		t = append(t, amqp.Field{Name: n.key, Value: fieldValue(n)})
 	}
@@ -272,7 +274,7 @@ func table(m mapping) (t amqp.Table) {
 func fieldValue(n *node) any {
 	switch children := n.value.(type) {
 	case mapping:
-		return table(children)
+		return toAMQPTable(children)
 	case list:
 		values := make([]any, len(children))
 		for i, child := range children {

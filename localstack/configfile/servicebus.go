@@ -90,16 +90,16 @@ func (s *busSection) configure(c *Config) error {
 	for _, k := range s.Keys {
 		var claims servicebus.Claims
 		for _, name := range k.Claims {
-			if busClaims[fold(name)] == 0 {
+			if busClaims[normalizeKey(name)] == 0 {
 				return k.At.errorf("key %q: unknown claim %q; choose Send, Listen or Manage", k.Name, name)
 			}
-			claims |= busClaims[fold(name)]
+			claims |= busClaims[normalizeKey(name)]
 		}
 		if k.Key == "" {
 			return k.At.errorf("key %q has no value: set key", k.Name)
 		}
 		c.Options.ServiceBus = append(c.Options.ServiceBus, servicebus.SharedAccessPolicy(k.Name, k.Key, cmp.Or(claims, servicebus.Manage)))
-		c.login(localstack.ServiceBusName, k.Name, k.Key)
+		c.recordLogin(localstack.ServiceBusName, k.Name, k.Key)
 	}
 	c.Options.SetupServiceBus = s.setup
 	return nil
@@ -167,7 +167,7 @@ func (d busProperties) convert() (p servicebus.QueueProperties, err error) {
 		}
 		d, invalid := servicebus.ParseDuration(n.text)
 		if invalid != nil {
-			err = n.want("an ISO 8601 duration such as PT30S")
+			err = n.typeError("an ISO 8601 duration such as PT30S")
 		}
 		return d
 	}
@@ -182,7 +182,7 @@ func (d busProperties) convert() (p servicebus.QueueProperties, err error) {
 func (d busRule) convert() (servicebus.Rule, error) {
 	p, f := d.Properties, d.Properties.CorrelationFilter
 	r := servicebus.Rule{Name: d.Name, SQLAction: p.Action.SQLExpression}
-	switch fold(p.FilterType) {
+	switch normalizeKey(p.FilterType) {
 	case "sql":
 		r.SQLFilter = p.SQLFilter.SQLExpression
 	case "correlation":
@@ -191,7 +191,7 @@ func (d busRule) convert() (servicebus.Rule, error) {
 			"SessionId": f.SessionID, "ReplyToSessionId": f.ReplyToSessionID, "ContentType": f.ContentType,
 		}
 		maps.DeleteFunc(r.System, func(_, value string) bool { return value == "" })
-		r.Application = (&node{value: f.Properties}).plain().(map[string]any)
+		r.Application = (&node{value: f.Properties}).plainValue().(map[string]any)
 	default:
 		return r, d.At.errorf("rule %q: FilterType must be Sql or Correlation", d.Name)
 	}

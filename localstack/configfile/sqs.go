@@ -60,7 +60,7 @@ func (s *sqsSection) setup(server *sqs.Server) error {
 		} else if q.MaxReceiveCount != 0 {
 			return q.At.errorf("queue %q: max_receive_count needs dead_letter_queue", q.Name)
 		}
-		if err := server.CreateQueue(q.Name, attributes, q.Tags.texts()); err != nil {
+		if err := server.CreateQueue(q.Name, attributes, q.Tags.stringValues()); err != nil {
 			return q.At.wrap("queue", q.Name, err)
 		}
 	}
@@ -72,7 +72,7 @@ func (s *sqsSection) setup(server *sqs.Server) error {
 			if !slices.ContainsFunc(s.Queues, func(q sqsQueue) bool { return q.Name == sub.Queue }) {
 				return sub.At.errorf("topic %q: the queue %q is not declared", t.Name, sub.Queue)
 			}
-			if err := server.Subscribe(t.Name, sub.Queue, sub.Attributes.texts()); err != nil {
+			if err := server.Subscribe(t.Name, sub.Queue, sub.Attributes.stringValues()); err != nil {
 				return sub.At.wrap("subscription of", sub.Queue, err)
 			}
 		}
@@ -83,7 +83,7 @@ func (s *sqsSection) setup(server *sqs.Server) error {
 // withFIFO returns the attributes in m. If name ends in .fifo and m doesn't set
 // attribute, it sets that attribute to "true".
 func withFIFO(name, attribute string, m mapping) map[string]string {
-	attributes := m.texts()
+	attributes := m.stringValues()
 	if strings.HasSuffix(name, ".fifo") && attributes[attribute] == "" {
 		attributes[attribute] = "true"
 	}

@@ -28,7 +28,7 @@ func (c Client) Brokers(ctx context.Context) ([]string, error) {
 // AddFault injects a fault into a broker.
 func (c Client) AddFault(ctx context.Context, broker string, f Fault) (ArmedFault, error) {
 	var result ArmedFault
-	err := c.call(ctx, http.MethodPost, faultsOf(broker), f, &result)
+	err := c.call(ctx, http.MethodPost, faultsPath(broker), f, &result)
 	return result, err
 }
 
@@ -36,25 +36,25 @@ func (c Client) AddFault(ctx context.Context, broker string, f Fault) (ArmedFaul
 // limit.
 func (c Client) Faults(ctx context.Context, broker string) ([]ArmedFault, error) {
 	var result struct{ Faults []ArmedFault }
-	err := c.call(ctx, http.MethodGet, faultsOf(broker), nil, &result)
+	err := c.call(ctx, http.MethodGet, faultsPath(broker), nil, &result)
 	return result.Faults, err
 }
 
 // RemoveFault removes one fault.
 func (c Client) RemoveFault(ctx context.Context, broker string, id int) error {
-	return c.call(ctx, http.MethodDelete, faultsOf(broker)+"/"+strconv.Itoa(id), nil, nil)
+	return c.call(ctx, http.MethodDelete, faultsPath(broker)+"/"+strconv.Itoa(id), nil, nil)
 }
 
 // ClearFaults removes all faults that the API added to a broker.
 func (c Client) ClearFaults(ctx context.Context, broker string) error {
-	return c.call(ctx, http.MethodDelete, faultsOf(broker), nil, nil)
+	return c.call(ctx, http.MethodDelete, faultsPath(broker), nil, nil)
 }
 
-func faultsOf(broker string) string { return "/" + url.PathEscape(broker) + "/faults" }
+func faultsPath(broker string) string { return "/" + url.PathEscape(broker) + "/faults" }
 
-// direct is an HTTP client that ignores HTTP_PROXY, because a proxy could not
-// reach a broker on a CI network.
-var direct = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 2 * lifecycleTimeout}
+// directClient is an HTTP client that ignores HTTP_PROXY, because a proxy could
+// not reach a broker on a CI network.
+var directClient = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 2 * lifecycleTimeout}
 
 func (c Client) call(ctx context.Context, method, path string, body, result any) error {
 	var text []byte
@@ -68,7 +68,7 @@ func (c Client) call(ctx context.Context, method, path string, body, result any)
 	if c.Token != "" {
 		req.Header.Set("Authorization", "Bearer "+c.Token)
 	}
-	resp, err := direct.Do(req)
+	resp, err := directClient.Do(req)
 	if err != nil {
 		return err
 	}

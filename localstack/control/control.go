@@ -60,10 +60,10 @@ var routes = map[string]func(*instance, *http.Request) (any, error){
 	"DELETE faults":      (*instance).clearFaults,
 	"GET faults/{id}":    (*instance).getFault,
 	"DELETE faults/{id}": (*instance).removeFault,
-	"GET clock":          (*instance).clock,
-	"POST clock":         (*instance).clock,
-	"POST restart":       func(b *instance, r *http.Request) (any, error) { return nil, b.lifecycle(r, b.Restart) },
-	"POST kill":          func(b *instance, r *http.Request) (any, error) { return nil, b.lifecycle(r, b.Kill) },
+	"GET clock":          (*instance).serveClock,
+	"POST clock":         (*instance).serveClock,
+	"POST restart":       func(b *instance, r *http.Request) (any, error) { return nil, b.runLifecycleOp(r, b.Restart) },
+	"POST kill":          func(b *instance, r *http.Request) (any, error) { return nil, b.runLifecycleOp(r, b.Kill) },
 	"POST reset":         (*instance).reset,
 	"GET entities":       (*instance).entities,
 	"GET requests":       (*instance).recentRequests,
@@ -88,7 +88,7 @@ func New(stack *localstack.Stack, o Options) http.Handler {
 	mux.Handle("GET /healthz", handler(func(*http.Request) (any, error) {
 		for _, b := range brokers {
 			if err := b.failure.Load(); err != nil && *err != nil {
-				return nil, refuse(http.StatusServiceUnavailable, "%s failed to restart", b.Name())
+				return nil, newError(http.StatusServiceUnavailable, "%s failed to restart", b.Name())
 			}
 		}
 		return map[string]string{"status": "ok"}, nil
@@ -100,7 +100,7 @@ func New(stack *localstack.Stack, o Options) http.Handler {
 	mux.Handle("GET /v1/brokers", handler(func(*http.Request) (any, error) { return map[string]any{"brokers": names}, nil }))
 	mux.Handle("GET /v1/chaos", handler(func(*http.Request) (any, error) {
 		if o.Chaos == nil {
-			return nil, refuse(http.StatusConflict, "chaos is off; start onceline up with --chaos SEED")
+			return nil, newError(http.StatusConflict, "chaos is off; start onceline up with --chaos SEED")
 		}
 		return o.Chaos(), nil
 	}))
@@ -108,18 +108,18 @@ func New(stack *localstack.Stack, o Options) http.Handler {
 		mux.Handle(strings.Replace(route, " ", " /v1/brokers/{broker}/", 1), handler(func(r *http.Request) (any, error) {
 			i := slices.Index(names, r.PathValue("broker"))
 			if i < 0 {
-				return nil, refuse(http.StatusNotFound, "no broker %q is running; these are: %s", r.PathValue("broker"), strings.Join(names, ", "))
+				return nil, newError(http.StatusNotFound, "no broker %q is running; these are: %s", r.PathValue("broker"), strings.Join(names, ", "))
 			}
 			return serve(brokers[i], r)
 		}))
 	}
-	return guard(mux, o.Token)
+	return withAccessControl(mux, o.Token)
 }
 
-// lifecycle runs do, which is a restart, kill or reset, and records its result
-// for /healthz. do continues even if the client disconnects, because an
+// runLifecycleOp runs do, which is a restart, kill or reset, and records its
+// result for /healthz. do continues even if the client disconnects, because an
 // interrupted restart would leave the broker down.
-func (b *instance) lifecycle(r *http.Request, do func(context.Context) error) error {
+func (b *instance) runLifecycleOp(r *http.Request, do func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), lifecycleTimeout)
 	defer cancel()
 	err := do(ctx)
@@ -132,7 +132,7 @@ func (b *instance) reset(r *http.Request) (any, error) {
 	defer b.faults.mu.Unlock()
 	b.faults.list = nil
 	b.requests.clear()
-	return nil, b.lifecycle(r, b.Reset)
+	return nil, b.runLifecycleOp(r, b.Reset)
 }
 
 func (b *instance) entities(r *http.Request) (any, error) {
@@ -140,10 +140,10 @@ func (b *instance) entities(r *http.Request) (any, error) {
 	return map[string]any{"entities": append([]localstack.Entity{}, list...)}, err
 }
 
-func (b *instance) clock(r *http.Request) (any, error) {
+func (b *instance) serveClock(r *http.Request) (any, error) {
 	c, ok := b.Managed.(localstack.Clocked)
 	if !ok {
-		return nil, refuse(http.StatusConflict, "%s runs on the real clock; sqs, pubsub, servicebus and rabbitmq have clocks that can move", b.Name())
+		return nil, newError(http.StatusConflict, "%s runs on the real clock; sqs, pubsub, servicebus and rabbitmq have clocks that can move", b.Name())
 	}
 	if r.Method == http.MethodPost {
 		var body struct {
@@ -154,10 +154,10 @@ func (b *instance) clock(r *http.Request) (any, error) {
 		}
 		d, err := time.ParseDuration(body.Advance)
 		if err != nil || d <= 0 {
-			return nil, refuse(http.StatusBadRequest, `advance must be a positive duration such as "30s" or "2h"`)
+			return nil, newError(http.StatusBadRequest, `advance must be a positive duration such as "30s" or "2h"`)
 		}
 		if d > maxAhead-time.Until(c.Now()) {
-			return nil, refuse(http.StatusBadRequest, "the clock can be at most ten years ahead; reset the broker to set it back")
+			return nil, newError(http.StatusBadRequest, "the clock can be at most ten years ahead; reset the broker to set it back")
 		}
 		c.Advance(d)
 	}

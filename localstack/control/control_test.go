@@ -46,7 +46,7 @@ func TestOperations(t *testing.T) {
 		req, _ := http.NewRequest(http.MethodPost, "http://"+stack.Emulator("sqs").Address(), strings.NewReader(body))
 		req.Header.Set("X-Amz-Target", "AmazonSQS."+op)
 		req.Header.Set("Content-Type", "application/x-amz-json-1.0")
-		resp, err := direct.Do(req)
+		resp, err := directClient.Do(req)
 		if err != nil {
 			t.Fatal(err)
 		}

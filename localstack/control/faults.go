@@ -64,16 +64,16 @@ const maxFaults = 1000
 type faultList struct {
 	mu     sync.Mutex
 	lastID int
-	list   []added
+	list   []addedFault
 }
 
-type added struct {
+type addedFault struct {
 	id        int
 	fault     Fault
 	injection *fault.Injection
 }
 
-func (a added) state() ArmedFault {
+func (a addedFault) state() ArmedFault {
 	i := a.injection
 	return ArmedFault{a.id, a.fault, i.Active(), i.Hits(), i.Applied(), i.Rejected()}
 }
@@ -85,21 +85,21 @@ func (b *instance) addFault(r *http.Request) (any, error) {
 	}
 	parsed, err := f.Parse()
 	if err != nil {
-		return nil, refuse(http.StatusBadRequest, "%v", err)
+		return nil, newError(http.StatusBadRequest, "%v", err)
 	}
 	l := &b.faults
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.list) == maxFaults {
-		i := slices.IndexFunc(l.list, func(a added) bool { return !a.injection.Active() })
+		i := slices.IndexFunc(l.list, func(a addedFault) bool { return !a.injection.Active() })
 		if i < 0 {
-			return nil, refuse(http.StatusConflict, "%s has %d active faults; remove some", b.Name(), maxFaults)
+			return nil, newError(http.StatusConflict, "%s has %d active faults; remove some", b.Name(), maxFaults)
 		}
 		l.list = slices.Delete(l.list, i, i+1)
 	}
-	a := added{l.lastID + 1, f, b.Inject(parsed)}
+	a := addedFault{l.lastID + 1, f, b.Inject(parsed)}
 	if err := a.injection.Err(); err != nil {
-		return nil, refuse(http.StatusBadRequest, "%v", err)
+		return nil, newError(http.StatusBadRequest, "%v", err)
 	}
 	l.lastID, l.list = a.id, append(l.list, a)
 	return a.state(), nil
@@ -141,9 +141,9 @@ func (b *instance) removeFault(r *http.Request) (any, error) {
 func (b *instance) withFault(r *http.Request, do func(index int) any) (any, error) {
 	b.faults.mu.Lock()
 	defer b.faults.mu.Unlock()
-	i := slices.IndexFunc(b.faults.list, func(a added) bool { return strconv.Itoa(a.id) == r.PathValue("id") })
+	i := slices.IndexFunc(b.faults.list, func(a addedFault) bool { return strconv.Itoa(a.id) == r.PathValue("id") })
 	if i < 0 {
-		return nil, refuse(http.StatusNotFound, "%s has no fault %q", b.Name(), r.PathValue("id"))
+		return nil, newError(http.StatusNotFound, "%s has no fault %q", b.Name(), r.PathValue("id"))
 	}
 	return do(i), nil
 }

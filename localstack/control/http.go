@@ -26,7 +26,7 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Message }
 
-func refuse(status int, format string, args ...any) *Error {
+func newError(status int, format string, args ...any) *Error {
 	return &Error{status, fmt.Sprintf(format, args...)}
 }
 
@@ -59,12 +59,12 @@ func writeJSON(w http.ResponseWriter, status int, v any) {
 }
 
 // readJSON decodes the request's body into to. It accepts any Content-Type, so
-// that "curl -d" works. That is safe because guard refuses forms from other
-// origins.
+// that "curl -d" works. That is safe because withAccessControl refuses forms
+// from other origins.
 func readJSON(r *http.Request, to any) error {
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxBody+1))
 	if len(body) > maxBody {
-		return refuse(http.StatusRequestEntityTooLarge, "the body is larger than %d KiB", maxBody>>10)
+		return newError(http.StatusRequestEntityTooLarge, "the body is larger than %d KiB", maxBody>>10)
 	}
 	d := json.NewDecoder(bytes.NewReader(body))
 	d.DisallowUnknownFields()
@@ -72,32 +72,32 @@ func readJSON(r *http.Request, to any) error {
 		err = errors.New("more follows the object")
 	}
 	if err != nil {
-		return refuse(http.StatusBadRequest, "the body must be one JSON object: %v", err)
+		return newError(http.StatusBadRequest, "the body must be one JSON object: %v", err)
 	}
 	return nil
 }
 
-// guard wraps next with access control. It refuses requests from other origins.
-// Except for /healthz, it also requires the bearer token or, if there is no
-// token, a loopback client and Host.
-func guard(next http.Handler, token string) http.Handler {
+// withAccessControl wraps next with access control. It refuses requests from
+// other origins. Except for /healthz, it also requires the bearer token or, if
+// there is no token, a loopback client and Host.
+func withAccessControl(next http.Handler, token string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		origin, site := r.Header.Get("Origin"), r.Header.Get("Sec-Fetch-Site")
 		scheme, given, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 		var refusal *Error
 		switch {
 		case origin != "" && origin != "http://"+r.Host, site == "cross-site", site == "same-site":
-			refusal = refuse(http.StatusForbidden, "requests from other origins are refused")
+			refusal = newError(http.StatusForbidden, "requests from other origins are refused")
 		case r.URL.Path == "/healthz":
 		case token == "":
 			// Checking Host prevents DNS rebinding, in which a web page's name
 			// resolves to a loopback address.
 			if !isLoopback(r.RemoteAddr) || !isLoopback(r.Host) {
-				refusal = refuse(http.StatusForbidden, "without a token, only requests from and to localhost or a loopback address are served")
+				refusal = newError(http.StatusForbidden, "without a token, only requests from and to localhost or a loopback address are served")
 			}
 		case !strings.EqualFold(scheme, "Bearer") || subtle.ConstantTimeCompare([]byte(given), []byte(token)) != 1:
 			w.Header().Set("WWW-Authenticate", "Bearer")
-			refusal = refuse(http.StatusUnauthorized, "the token is missing or wrong; send the header Authorization: Bearer TOKEN")
+			refusal = newError(http.StatusUnauthorized, "the token is missing or wrong; send the header Authorization: Bearer TOKEN")
 		}
 		if refusal != nil {
 			writeJSON(w, refusal.Status, refusal)

@@ -57,7 +57,7 @@ func (l *requestLog) after(seq int) []request {
 func (b *instance) recentRequests(r *http.Request) (any, error) {
 	after, err := strconv.Atoi(cmp.Or(r.URL.Query().Get("after"), "0"))
 	if err != nil {
-		return nil, refuse(http.StatusBadRequest, "after must be the seq of a request")
+		return nil, newError(http.StatusBadRequest, "after must be the seq of a request")
 	}
 	return map[string]any{"requests": b.requests.after(after)}, nil
 }

@@ -80,10 +80,10 @@ func (i *Injection) Remove() {
 func (i *Injection) Active() bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	return i.active()
+	return i.activeLocked()
 }
 
-func (i *Injection) active() bool {
+func (i *Injection) activeLocked() bool {
 	return i.err == nil && !i.removed && (i.fault.Times == 0 || i.taken < i.fault.Times)
 }
 
@@ -102,7 +102,7 @@ func (i *Injection) Take() bool {
 func (i *Injection) TakeEntry(n int) (index int, ok bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if !i.active() {
+	if !i.activeLocked() {
 		return 0, false
 	}
 	index = i.fault.Entry - i.seen - 1

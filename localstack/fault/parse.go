@@ -6,15 +6,17 @@ import (
 )
 
 // ParseOp returns the operation named any, publish, receive, settle or admin.
-func ParseOp(name string) (Op, error) { return parse("operation", name, Any, Admin) }
+func ParseOp(name string) (Op, error) { return parseName("operation", name, Any, Admin) }
 
 // ParseKind returns the kind named lose-request, lose-response, delay, cut or error.
-func ParseKind(name string) (Kind, error) { return parse("kind", name, LoseRequest, Error) }
+func ParseKind(name string) (Kind, error) { return parseName("kind", name, LoseRequest, Error) }
 
 // ParseReason returns the reason named throttled, denied or unavailable.
-func ParseReason(name string) (Reason, error) { return parse("error", name, Throttled, Unavailable) }
+func ParseReason(name string) (Reason, error) {
+	return parseName("error", name, Throttled, Unavailable)
+}
 
-func parse[T interface {
+func parseName[T interface {
 	~uint8
 	fmt.Stringer
 }](what, name string, first, last T) (T, error) {

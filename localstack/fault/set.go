@@ -98,7 +98,7 @@ func (s *Set) StrikeBatch(ops Ops, api string, concerns func(match string) bool,
 		if f.Kind == LoseResponse && (f.Op == Receive || ops == Receive.Ops()) {
 			continue
 		}
-		if !i.concerns(ops, api, concerns) {
+		if !i.matchesRequest(ops, api, concerns) {
 			continue
 		}
 		if index, ok := i.TakeEntry(n); ok {
@@ -114,16 +114,16 @@ func (s *Set) StrikeBatch(ops Ops, api string, concerns func(match string) bool,
 // they are sent one by one. api and concerns are as for [Set.Strike].
 func (s *Set) StrikeHandout(api string, concerns func(match string) bool) *Injection {
 	for _, i := range s.Armed() {
-		if i.fault.Kind == LoseResponse && i.concerns(Receive.Ops(), api, concerns) && i.Take() {
+		if i.fault.Kind == LoseResponse && i.matchesRequest(Receive.Ops(), api, concerns) && i.Take() {
 			return i
 		}
 	}
 	return nil
 }
 
-// concerns reports whether the fault matches a request. It checks the entity last,
-// because that check may be expensive.
-func (i *Injection) concerns(ops Ops, api string, entity func(match string) bool) bool {
+// matchesRequest reports whether the fault matches a request. It checks the
+// entity last, because that check may be expensive.
+func (i *Injection) matchesRequest(ops Ops, api string, entity func(match string) bool) bool {
 	f := &i.fault
 	if f.API != "" && f.API != api {
 		return false

@@ -11,7 +11,7 @@ import (
 )
 
 func (b *backend) setup(ctx context.Context) error {
-	cl, err := b.client()
+	cl, err := b.newDirectClient()
 	if err != nil {
 		return err
 	}
@@ -37,7 +37,7 @@ func (k *Emulator) Entities(ctx context.Context) ([]entity.Info, error) {
 		return nil, err
 	}
 	defer k.core.Unlock()
-	cl, err := k.backend.client()
+	cl, err := k.backend.newDirectClient()
 	if err != nil {
 		return nil, err
 	}

@@ -19,9 +19,9 @@ const (
 	kafkaGroupLimit = "share.delivery.count.limit"
 )
 
-// enforced returns a copy of configs without the group configs that kfake
-// ignores, so that DescribeConfigs doesn't report them.
-func enforced(configs map[string]string) map[string]string {
+// withoutUnenforced returns a copy of configs without the group configs that
+// kfake ignores, so that DescribeConfigs doesn't report them.
+func withoutUnenforced(configs map[string]string) map[string]string {
 	configs = maps.Clone(configs)
 	delete(configs, kafkaGroupLease)
 	delete(configs, kafkaGroupLimit)

@@ -40,7 +40,7 @@ func (b *backend) persistGroupDeletion(cluster *kfake.Cluster) {
 
 // deleteOffsets deletes all offsets of the groups.
 func (b *backend) deleteOffsets(groups []*kfake.GroupInfo) error {
-	cl, err := b.client()
+	cl, err := b.newDirectClient()
 	if err != nil {
 		return err
 	}
@@ -82,8 +82,8 @@ func (b *backend) dialDirect(ctx context.Context, network, addr string) (net.Con
 	return nil, net.ErrClosed
 }
 
-// client returns a client that bypasses the fault proxies.
-func (b *backend) client() (*kgo.Client, error) {
+// newDirectClient returns a client that bypasses the fault proxies.
+func (b *backend) newDirectClient() (*kgo.Client, error) {
 	opts := []kgo.Opt{kgo.SeedBrokers(b.config.Advertise...), kgo.Dialer(b.dialDirect), kgo.RequestRetries(0), kgo.DisableClientMetrics()}
 	if b.config.User != "" {
 		opts = append(opts, kgo.SASL(scram.Auth{User: b.config.User, Pass: b.config.Password}.AsSha256Mechanism()))

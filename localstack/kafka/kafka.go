@@ -57,7 +57,7 @@ func (k *Emulator) SetGroupConfigs(group string, configs map[string]string) erro
 	}
 	defer k.core.Unlock()
 	k.backend.groups.Set(group, configs)
-	k.backend.cluster.SetGroupConfigs(group, enforced(configs))
+	k.backend.cluster.SetGroupConfigs(group, withoutUnenforced(configs))
 	return nil
 }
 
@@ -106,7 +106,7 @@ func open(ctx context.Context, b emulator.Backend, c *config.Kafka, groups *kafk
 		Components: map[string]string{"kfake": kfakeVersion(), "kafka": "model of 4.x"},
 	}
 	p := &kafkaproxy.Proxy{Faults: &e.Faults, Trace: &e.Tracer, Groups: groups, SASL: c.User != "", Brokers: e.Addresses}
-	p.Rewrite = rewrites(p.Topic)
+	p.Rewrite = responseRewriters(p.Topic)
 	if err := e.Listen(proxy.Place{Network: c.Network, Host: c.Host, Advertise: c.AdvertisedHost}, c.ProxyPort, c.Brokers, dial, func(l *proxy.Link) { kafkaproxy.Serve(l, p) }); err != nil {
 		return nil, err
 	}

@@ -108,11 +108,11 @@ func newConfig(options []Option) (config.Kafka, error) {
 	if c.Brokers < 1 {
 		return c, fmt.Errorf("localstack: kafka: %d brokers, must be at least 1", c.Brokers)
 	}
-	if err := autoCreate.check(autoCreate.in(c.Configs)); err != nil {
+	if err := autoCreate.check(autoCreate.valueIn(c.Configs)); err != nil {
 		return c, fmt.Errorf("localstack: kafka: %w", err)
 	}
 	if defaultPartitions(c.Configs) < 1 {
-		return c, fmt.Errorf("localstack: kafka: num.partitions is %q, must be at least 1", numPartitions.in(c.Configs))
+		return c, fmt.Errorf("localstack: kafka: num.partitions is %q, must be at least 1", numPartitions.valueIn(c.Configs))
 	}
 	return c, nil
 }

@@ -19,7 +19,7 @@ func (k *Emulator) DenyAdmin(deny bool) { k.backend.denyAdmin.Store(deny) }
 func (b *backend) installDenials(cluster *kfake.Cluster) {
 	deny := func(err *kerr.Error, resource kmsg.ConfigResourceType, keys ...kmsg.Key) {
 		cluster.Fault(kfake.Fault{Keys: keys, Err: err, Count: -1, When: func(req kmsg.Request) bool {
-			return b.denyAdmin.Load() && concerns(req, resource)
+			return b.denyAdmin.Load() && namesResourceType(req, resource)
 		}})
 	}
 	deny(kerr.TopicAuthorizationFailed, kmsg.ConfigResourceTypeTopic, kmsg.DescribeConfigs, kmsg.IncrementalAlterConfigs, kmsg.AlterConfigs,
@@ -29,10 +29,10 @@ func (b *backend) installDenials(cluster *kfake.Cluster) {
 	deny(kerr.ClusterAuthorizationFailed, kmsg.ConfigResourceTypeBroker, kmsg.DescribeConfigs, kmsg.IncrementalAlterConfigs)
 }
 
-// concerns reports whether a denial for resource type t applies to req. A
-// request to describe or incrementally alter configs must name a resource of
-// that type. For any other request it returns true.
-func concerns(req kmsg.Request, t kmsg.ConfigResourceType) bool {
+// namesResourceType reports whether a denial for resource type t applies to
+// req. A request to describe or incrementally alter configs must name a
+// resource of that type. For any other request it returns true.
+func namesResourceType(req kmsg.Request, t kmsg.ConfigResourceType) bool {
 	switch req := req.(type) {
 	case *kmsg.DescribeConfigsRequest:
 		return slices.ContainsFunc(req.Resources, func(r kmsg.DescribeConfigsRequestResource) bool { return r.ResourceType == t })

@@ -10,10 +10,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// rewrites returns the functions with which the proxy corrects kfake's
+// responseRewriters returns the functions with which the proxy corrects kfake's
 // responses. Most of them add fields that Kafka sends and kfake omits. franz-go
 // doesn't need those fields, but the Java client fails without them.
-func rewrites(topicName func(id [16]byte) string) map[kmsg.Key]func(kmsg.Request, kmsg.Response) {
+func responseRewriters(topicName func(id [16]byte) string) map[kmsg.Key]func(kmsg.Request, kmsg.Response) {
 	var epochs producerEpochs
 	return map[kmsg.Key]func(kmsg.Request, kmsg.Response){
 		kmsg.CreateTopics:            completeCreateTopics,
@@ -21,26 +21,26 @@ func rewrites(topicName func(id [16]byte) string) map[kmsg.Key]func(kmsg.Request
 		kmsg.IncrementalAlterConfigs: completeAlterConfigs,
 		kmsg.DescribeTopicPartitions: completePartitions,
 		kmsg.ConsumerGroupDescribe:   func(_ kmsg.Request, resp kmsg.Response) { nameAssignedTopics(resp, topicName) },
-		kmsg.InitProducerID:          epochs.note,
-		kmsg.EndTxn:                  epochs.fence,
+		kmsg.InitProducerID:          epochs.recordEpoch,
+		kmsg.EndTxn:                  epochs.fenceOldEpoch,
 	}
 }
 
 func completeCreateTopics(req kmsg.Request, resp kmsg.Response) {
-	refused, topics := refusals(req), resp.(*kmsg.CreateTopicsResponse).Topics
+	refused, topics := invalidTopics(req), resp.(*kmsg.CreateTopicsResponse).Topics
 	for i := range topics {
 		if t := &topics[i]; t.ErrorCode == 0 {
 			completeNewTopic(t)
 		} else {
-			refused[t.Topic].explain(t.ErrorCode, &t.ErrorMessage)
+			refused[t.Topic].setErrorMessage(t.ErrorCode, &t.ErrorMessage)
 		}
 	}
 }
 
 func completeAlterConfigs(req kmsg.Request, resp kmsg.Response) {
-	refused, resources := refusals(req), resp.(*kmsg.IncrementalAlterConfigsResponse).Resources
+	refused, resources := invalidTopics(req), resp.(*kmsg.IncrementalAlterConfigsResponse).Resources
 	for i, r := range resources {
-		refused[r.ResourceName].explain(r.ErrorCode, &resources[i].ErrorMessage)
+		refused[r.ResourceName].setErrorMessage(r.ErrorCode, &resources[i].ErrorMessage)
 	}
 }
 
@@ -110,14 +110,14 @@ func nameAssignedTopics(resp kmsg.Response, topicName func([16]byte) string) {
 // from the previous epoch as a retry, and doesn't return PRODUCER_FENCED.
 type producerEpochs struct{ last sync.Map }
 
-func (e *producerEpochs) note(kreq kmsg.Request, kresp kmsg.Response) {
+func (e *producerEpochs) recordEpoch(kreq kmsg.Request, kresp kmsg.Response) {
 	req, resp := kreq.(*kmsg.InitProducerIDRequest), kresp.(*kmsg.InitProducerIDResponse)
 	if req.TransactionalID != nil && resp.ErrorCode == 0 {
 		e.last.Store(*req.TransactionalID, resp)
 	}
 }
 
-func (e *producerEpochs) fence(kreq kmsg.Request, kresp kmsg.Response) {
+func (e *producerEpochs) fenceOldEpoch(kreq kmsg.Request, kresp kmsg.Response) {
 	req, resp := kreq.(*kmsg.EndTxnRequest), kresp.(*kmsg.EndTxnResponse)
 	v, _ := e.last.Load(req.TransactionalID)
 	last, _ := v.(*kmsg.InitProducerIDResponse)

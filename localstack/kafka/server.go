@@ -82,13 +82,13 @@ func (b *backend) Start(ctx context.Context, dir string) error {
 	b.mu.Lock()
 	b.inside, b.ports = nil, nil
 	b.mu.Unlock()
-	b.waiting = newWaitingMembers(b.client)
+	b.waiting = newWaitingMembers(b.newDirectClient)
 	cluster, err := kfake.NewCluster(opts...)
 	if err != nil {
 		return fmt.Errorf("localstack: kafka: %w", err)
 	}
 	for group, configs := range b.groups.Snapshot() {
-		cluster.SetGroupConfigs(group, enforced(configs))
+		cluster.SetGroupConfigs(group, withoutUnenforced(configs))
 	}
 	dropUnenforced(cluster, c.Configs)
 	validateTopics(cluster)
@@ -111,7 +111,7 @@ func (b *backend) listen(network, _ string) (net.Listener, error) {
 	if !b.overTCP {
 		ln := proxy.NewPipeListener(&net.TCPAddr{})
 		b.inside = append(b.inside, ln)
-		return proxy.Advertised(rebalanceListener{ln, b.waiting.joined}, front), nil
+		return proxy.Advertised(rebalanceListener{ln, b.waiting.recordLeader}, front), nil
 	}
 	port := 0
 	if n < len(b.config.Ports) {
@@ -125,7 +125,7 @@ func (b *backend) listen(network, _ string) (net.Listener, error) {
 		return nil, err
 	}
 	b.ports = append(b.ports, ln.Addr().(*net.TCPAddr).Port)
-	return proxy.Advertised(rebalanceListener{ln, b.waiting.joined}, front), nil
+	return proxy.Advertised(rebalanceListener{ln, b.waiting.recordLeader}, front), nil
 }
 
 func (b *backend) dial(broker int, client net.Addr) (net.Conn, error) {

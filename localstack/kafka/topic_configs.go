@@ -64,8 +64,8 @@ var (
 	brokerSettings = []setting{autoCreate, numPartitions}
 )
 
-// in returns the setting's value in configs, or its default.
-func (s setting) in(configs map[string]string) string {
+// valueIn returns the setting's value in configs, or its default.
+func (s setting) valueIn(configs map[string]string) string {
 	if v, ok := configs[s.name]; ok {
 		return strings.TrimSpace(v)
 	}

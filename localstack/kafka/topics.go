@@ -26,17 +26,17 @@ type refusal struct {
 	cause error
 }
 
-// explain sets *message to the refusal's cause, if code is the refusal's error
-// code.
-func (r refusal) explain(code int16, message **string) {
+// setErrorMessage sets *message to the refusal's cause, if code is the
+// refusal's error code.
+func (r refusal) setErrorMessage(code int16, message **string) {
 	if r.code != nil && r.code.Code == code {
 		*message = kmsg.StringPtr(r.cause.Error())
 	}
 }
 
-// refusals returns the invalid topics of a request by name. kfake accepts any name and
-// any config.
-func refusals(req kmsg.Request) map[string]refusal {
+// invalidTopics returns the invalid topics of a request by name. kfake accepts
+// any name and any config.
+func invalidTopics(req kmsg.Request) map[string]refusal {
 	found := map[string]refusal{}
 	note := func(topic string, code *kerr.Error, cause error) {
 		if _, seen := found[topic]; cause != nil && !seen {
@@ -73,13 +73,13 @@ func refuseOnce(cluster *kfake.Cluster, req kmsg.Request, f kfake.Fault) {
 // validateTopics makes the cluster refuse invalid topic names and configs.
 func validateTopics(cluster *kfake.Cluster) {
 	cluster.ControlKey(int16(kmsg.CreateTopics), func(req kmsg.Request) (kmsg.Response, error, bool) {
-		for topic, r := range refusals(req) {
+		for topic, r := range invalidTopics(req) {
 			refuseOnce(cluster, req, kfake.Fault{Topic: topic, Err: r.code})
 		}
 		return nil, nil, false
 	})
 	cluster.ControlKey(int16(kmsg.IncrementalAlterConfigs), func(req kmsg.Request) (kmsg.Response, error, bool) {
-		for topic, r := range refusals(req) {
+		for topic, r := range invalidTopics(req) {
 			refuseOnce(cluster, req, kfake.Fault{Resource: topic, Err: r.code})
 		}
 		return nil, nil, false
@@ -90,7 +90,7 @@ func validateTopics(cluster *kfake.Cluster) {
 // (KAF-F-121). kfake's own option doesn't validate names, ignores DenyAdmin, and doesn't
 // write the topic to disk, so Kill would lose it.
 func (b *backend) autoCreateTopics(cluster *kfake.Cluster) {
-	if !strings.EqualFold(autoCreate.in(b.config.Configs), "true") {
+	if !strings.EqualFold(autoCreate.valueIn(b.config.Configs), "true") {
 		return
 	}
 	cluster.ControlKey(int16(kmsg.Metadata), func(kreq kmsg.Request) (kmsg.Response, error, bool) {
@@ -114,6 +114,6 @@ func (b *backend) autoCreateTopics(cluster *kfake.Cluster) {
 
 // defaultPartitions returns num.partitions, or 0 if that is not a number.
 func defaultPartitions(configs map[string]string) int {
-	n, _ := strconv.Atoi(numPartitions.in(configs))
+	n, _ := strconv.Atoi(numPartitions.valueIn(configs))
 	return n
 }

@@ -56,9 +56,9 @@ func (w *waitingMembers) install(cluster *kfake.Cluster) {
 	})
 }
 
-// joined records the group's leader. It is called with each JoinGroup response
-// before the member receives it.
-func (w *waitingMembers) joined(resp *kmsg.JoinGroupResponse) {
+// recordLeader records the group's leader. It is called with each JoinGroup
+// response before the member receives it.
+func (w *waitingMembers) recordLeader(resp *kmsg.JoinGroupResponse) {
 	if resp.ErrorCode == 0 && resp.LeaderID == resp.MemberID {
 		w.leaders.Store(resp.MemberID, nil)
 	}

@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// window is the number of unread bytes that a connection buffers in each
+// bufferLimit is the number of unread bytes that a connection buffers in each
 // direction before Write blocks.
-const window = 4 << 20
+const bufferLimit = 4 << 20
 
 // Conn is one end of a connection. It implements [net.Conn], and returns the errors
 // that a TCP connection would.
@@ -77,7 +77,7 @@ func (c *Conn) Read(b []byte) (int, error) {
 			return 0, err
 		}
 		if c.in.Len() > 0 || len(b) == 0 {
-			if c.in.Len() >= window {
+			if c.in.Len() >= bufferLimit {
 				c.peer.wakeLocked()
 			}
 			n, err := c.in.Read(b)
@@ -110,7 +110,7 @@ func (c *Conn) Write(b []byte) (n int, err error) {
 		case c.writing && !first:
 			continue
 		}
-		written, _ := c.peer.in.Write(b[n:min(len(b), n+window-c.peer.in.Len())])
+		written, _ := c.peer.in.Write(b[n:min(len(b), n+bufferLimit-c.peer.in.Len())])
 		c.peer.wakeLocked()
 		if n += written; n == len(b) {
 			return n, nil
@@ -144,16 +144,16 @@ func (c *Conn) RemoteAddr() net.Addr { return c.peer.addr }
 
 // SetDeadline sets both deadlines, also for calls that are blocked.
 func (c *Conn) SetDeadline(t time.Time) error {
-	return c.set(t, &c.readDeadline, &c.writeDeadline)
+	return c.setDeadlines(t, &c.readDeadline, &c.writeDeadline)
 }
 
 // SetReadDeadline sets the deadline of Read.
-func (c *Conn) SetReadDeadline(t time.Time) error { return c.set(t, &c.readDeadline) }
+func (c *Conn) SetReadDeadline(t time.Time) error { return c.setDeadlines(t, &c.readDeadline) }
 
 // SetWriteDeadline sets the deadline of Write.
-func (c *Conn) SetWriteDeadline(t time.Time) error { return c.set(t, &c.writeDeadline) }
+func (c *Conn) SetWriteDeadline(t time.Time) error { return c.setDeadlines(t, &c.writeDeadline) }
 
-func (c *Conn) set(t time.Time, deadlines ...*time.Time) error {
+func (c *Conn) setDeadlines(t time.Time, deadlines ...*time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {

@@ -35,9 +35,9 @@ func (h *alarms) Pop() any {
 	return a
 }
 
-// alarm adds an alarm. It occasionally drops obsolete alarms, such as those of
+// addAlarm adds an alarm. It occasionally drops obsolete alarms, such as those of
 // acked messages.
-func (q *subscription) alarm(a alarm) {
+func (q *subscription) addAlarm(a alarm) {
 	if len(q.due) > 1024 && len(q.due) > 4*q.open {
 		live := q.due[:0]
 		for _, a := range q.due {
@@ -52,8 +52,8 @@ func (q *subscription) alarm(a alarm) {
 	heap.Push(&q.due, a)
 }
 
-// arm sets the timer for the earliest alarm.
-func (q *subscription) arm() {
+// armTimer sets the timer for the earliest alarm.
+func (q *subscription) armTimer() {
 	if len(q.due) == 0 {
 		return
 	}
@@ -84,7 +84,7 @@ func (q *subscription) fireAlarms() {
 		default:
 			it.state = ready
 			if it.lane == nil {
-				q.queue(it)
+				q.enqueue(it)
 			} else {
 				it.lane.activate()
 			}
@@ -92,6 +92,6 @@ func (q *subscription) fireAlarms() {
 		}
 	}
 	if !q.gone {
-		q.arm()
+		q.armTimer()
 	}
 }

@@ -13,7 +13,7 @@ func (s *Server) Entities() []entity.Info {
 	for name, q := range s.subs {
 		info := entity.Info{Kind: "subscription", Name: name, Messages: int64(q.open)}
 		for _, it := range q.leases {
-			if it.state == held && !s.overdue(it) {
+			if it.state == held && !s.isOverdue(it) {
 				info.InFlight++
 			}
 		}

@@ -64,14 +64,14 @@ func (s *Server) takeAckID(req any, entry int) (id string, ok bool) {
 // an error that lists id with any other ack IDs that failed.
 func failAckID(ctx context.Context, f fault.Fault, id string, req any, handler grpc.UnaryHandler) error {
 	if f.Cut {
-		defer cut(ctx)
+		defer closeConnection(ctx)
 	}
 	failed := map[string]string{id: "TRANSIENT_FAILURE_INJECTED"}
 	if f.Reason == fault.Denied {
 		failed[id] = "PERMANENT_FAILURE_INJECTED"
 	}
 	if entriesOf(req) == 0 {
-		return failure(failed)
+		return ackFailureError(failed)
 	}
 	_, err := handler(ctx, req)
 	for _, detail := range status.Convert(err).Details() {
@@ -80,5 +80,5 @@ func failAckID(ctx context.Context, f fault.Fault, id string, req any, handler g
 			err = nil
 		}
 	}
-	return cmp.Or(err, failure(failed))
+	return cmp.Or(err, ackFailureError(failed))
 }

@@ -45,7 +45,7 @@ func (s *Server) interceptUnary(ctx context.Context, req any, info *grpc.UnarySe
 	if err := s.authorize(method, req); err != nil {
 		return nil, err
 	}
-	if err := s.admit(method, req); err != nil {
+	if err := s.checkQuota(method, req); err != nil {
 		return nil, err
 	}
 	concerns := func(match string) bool { return s.requestMatches(req, match) }
@@ -65,11 +65,11 @@ func (s *Server) interceptUnary(ctx context.Context, req any, info *grpc.UnarySe
 	}
 	switch f := i.Fault(); f.Kind {
 	case fault.Delay:
-		if err := s.delay(ctx, i); err != nil {
+		if err := s.waitForDelay(ctx, i); err != nil {
 			return nil, err
 		}
 		if f.Cut {
-			defer cut(ctx)
+			defer closeConnection(ctx)
 		}
 		res, err := handler(ctx, req)
 		s.traceRequest(method, req, res, err)
@@ -103,7 +103,7 @@ func (s *Server) interceptStream(srv any, ss grpc.ServerStream, info *grpc.Strea
 	if err := s.authorize(method, first); err != nil {
 		return err
 	}
-	if err := s.admit(method, first); err != nil {
+	if err := s.checkQuota(method, first); err != nil {
 		return err
 	}
 	opened := &openStream{ServerStream: ss, first: first}
@@ -115,11 +115,11 @@ func (s *Server) interceptStream(srv any, ss grpc.ServerStream, info *grpc.Strea
 			s.traceRequest(method, first, nil, err)
 			return err
 		}
-		if err := s.delay(ctx, i); err != nil {
+		if err := s.waitForDelay(ctx, i); err != nil {
 			return err
 		}
 		if f.Cut {
-			defer cut(ctx)
+			defer closeConnection(ctx)
 		}
 	}
 	s.traceRequest(method, first, nil, nil)
@@ -152,7 +152,7 @@ var errLost = status.Error(codes.Unavailable, "lost by an injected fault")
 func (s *Server) injectFault(ctx context.Context, f fault.Fault) error {
 	switch f.Kind {
 	case fault.Cut:
-		cut(ctx)
+		closeConnection(ctx)
 		return errLost
 	case fault.Error:
 		code := codes.Code(faultCodes.For(f))
@@ -160,7 +160,7 @@ func (s *Server) injectFault(ctx context.Context, f fault.Fault) error {
 			code = codes.Unavailable
 		}
 		if f.Cut {
-			defer cut(ctx)
+			defer closeConnection(ctx)
 		}
 		return status.Error(code, "an injected fault")
 	}
@@ -171,7 +171,7 @@ func (s *Server) injectFault(ctx context.Context, f fault.Fault) error {
 // first closes the connection.
 func withholdResponse(ctx context.Context, cutToo bool) error {
 	if cutToo {
-		cut(ctx)
+		closeConnection(ctx)
 	}
 	<-ctx.Done()
 	// The server may notice the deadline before the client does. Return the
@@ -179,8 +179,8 @@ func withholdResponse(ctx context.Context, cutToo bool) error {
 	return status.FromContextError(ctx.Err()).Err()
 }
 
-// cut closes the connection that the call came on.
-func cut(ctx context.Context) {
+// closeConnection closes the connection that the call came on.
+func closeConnection(ctx context.Context) {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
 		return
@@ -190,8 +190,8 @@ func cut(ctx context.Context) {
 	}
 }
 
-// delay waits for the fault's delay on the server's clock.
-func (s *Server) delay(ctx context.Context, i *fault.Injection) error {
+// waitForDelay waits for the fault's delay on the server's clock.
+func (s *Server) waitForDelay(ctx context.Context, i *fault.Injection) error {
 	due := make(chan struct{})
 	t := i.Hold(s.clock, func() { close(due) })
 	defer t.Stop()
@@ -251,10 +251,10 @@ func (s *Server) entityMatches(name, match string) bool {
 	return q != nil && (q.cfg.Topic == match || idOf(q.cfg.Topic) == match)
 }
 
-func (s *Server) traced() bool { return s.trace != nil && (s.traceOn == nil || s.traceOn()) }
+func (s *Server) tracing() bool { return s.trace != nil && (s.traceOn == nil || s.traceOn()) }
 
 func (s *Server) traceLine(line string) {
-	if s.traced() {
+	if s.tracing() {
 		s.trace(line)
 	}
 }
@@ -262,7 +262,7 @@ func (s *Server) traceLine(line string) {
 // traceRequest writes a trace line with the method, the entity, the number of
 // messages and the result.
 func (s *Server) traceRequest(method string, req, res any, err error) {
-	if !s.traced() {
+	if !s.tracing() {
 		return
 	}
 	count := ""

@@ -104,9 +104,9 @@ func (l *lane) rewind(it *item) {
 	}
 }
 
-// revoke ends the leases of all later items in the lane. It is called when the
-// lease of the given item has expired.
-func (l *lane) revoke(it *item) {
+// revokeLaterLeases ends the leases of all later items in the lane. It is
+// called when the lease of the given item has expired.
+func (l *lane) revokeLaterLeases(it *item) {
 	for _, o := range l.items[it.at+1-l.base:] {
 		if o.state == held {
 			o.state = ready
@@ -115,9 +115,9 @@ func (l *lane) revoke(it *item) {
 	}
 }
 
-// retake renews an item's expired lease. It returns false unless the item is
-// next in the lane and no other item is leased.
-func (l *lane) retake(it *item) bool {
+// renewExpiredLease renews an item's expired lease. It returns false unless the
+// item is next in the lane and no other item is leased.
+func (l *lane) renewExpiredLease(it *item) bool {
 	if l.at != it.at || l.held > 0 {
 		return false
 	}

@@ -52,18 +52,18 @@ func checkName(kind, name string) error {
 		return bad
 	}
 	id := parts[3]
-	if len(id) < 3 || len(id) > 255 || strings.HasPrefix(id, "goog") || !letter(id[0]) {
+	if len(id) < 3 || len(id) > 255 || strings.HasPrefix(id, "goog") || !isLetter(id[0]) {
 		return bad
 	}
 	for i := 0; i < len(id); i++ {
-		if c := id[i]; !letter(c) && (c < '0' || c > '9') && !strings.ContainsRune("-_.~+%", rune(c)) {
+		if c := id[i]; !isLetter(c) && (c < '0' || c > '9') && !strings.ContainsRune("-_.~+%", rune(c)) {
 			return bad
 		}
 	}
 	return nil
 }
 
-func letter(c byte) bool { return 'a' <= c|0x20 && c|0x20 <= 'z' }
+func isLetter(c byte) bool { return 'a' <= c|0x20 && c|0x20 <= 'z' }
 
 // projectOf returns the project of a full name that checkName has accepted.
 func projectOf(name string) string { return strings.Split(name, "/")[1] }
@@ -140,7 +140,7 @@ func checkRetry(p *pb.RetryPolicy) error {
 	if p == nil {
 		return nil
 	}
-	low, high := backoffs(p)
+	low, high := backoffRange(p)
 	for _, x := range []struct {
 		name string
 		d    time.Duration
@@ -155,8 +155,8 @@ func checkRetry(p *pb.RetryPolicy) error {
 	return nil
 }
 
-// backoffs returns the minimum and maximum backoff of a retry policy.
-func backoffs(p *pb.RetryPolicy) (low, high time.Duration) {
+// backoffRange returns the minimum and maximum backoff of a retry policy.
+func backoffRange(p *pb.RetryPolicy) (low, high time.Duration) {
 	low, high = defaultMinBackoff, defaultMaxBackoff
 	if p.MinimumBackoff != nil {
 		low = p.MinimumBackoff.AsDuration()
@@ -169,14 +169,14 @@ func backoffs(p *pb.RetryPolicy) (low, high time.Duration) {
 
 func checkLabels(labels map[string]string) error {
 	for k, v := range labels {
-		if k == "" || len(k) > 63 || len(v) > 63 || k[0] < 'a' || k[0] > 'z' || !labelText(k) || !labelText(v) {
+		if k == "" || len(k) > 63 || len(v) > 63 || k[0] < 'a' || k[0] > 'z' || !isLabelText(k) || !isLabelText(v) {
 			return invalid("Invalid label %q: %q", k, v)
 		}
 	}
 	return nil
 }
 
-func labelText(s string) bool {
+func isLabelText(s string) bool {
 	for i := 0; i < len(s); i++ {
 		if c := s[i]; (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '-' && c != '_' {
 			return false

@@ -32,9 +32,9 @@ func (q *subscription) wakeAllWaiters() {
 	}
 }
 
-// pending reports whether the subscription may have messages to deliver, in
-// which case the next waiter should be woken.
-func (q *subscription) pending() bool {
+// mayHaveMessages reports whether the subscription may have messages to
+// deliver, in which case the next waiter should be woken.
+func (q *subscription) mayHaveMessages() bool {
 	return q.fresh.len() > 0 || q.redeliveries.len() > 0 || q.active.len() > 0
 }
 
@@ -90,9 +90,9 @@ func (s *Server) Pull(ctx context.Context, r *pb.PullRequest) (*pb.PullResponse,
 			s.mu.Unlock()
 			return nil, status.FromContextError(err).Err()
 		}
-		out := q.take(nil, int(min(r.MaxMessages, maxPull)), maxResponse, q.lease())
+		out := q.takeMessages(nil, int(min(r.MaxMessages, maxPull)), maxResponse, q.leaseDuration())
 		if len(out) > 0 || wait <= 0 {
-			if q.pending() {
+			if q.mayHaveMessages() {
 				q.wakeWaiter()
 			}
 			s.mu.Unlock()
@@ -127,13 +127,13 @@ func (s *Server) consumableLocked(name string) (*subscription, error) {
 	if q.cfg.Detached {
 		return nil, status.Error(codes.FailedPrecondition, "Subscription is detached from its topic")
 	}
-	if q.pushes() {
+	if q.isPush() {
 		return nil, errPushOnly
 	}
 	return q, nil
 }
 
-func (q *subscription) lease() time.Duration {
+func (q *subscription) leaseDuration() time.Duration {
 	return time.Duration(q.cfg.AckDeadlineSeconds) * time.Second
 }
 
@@ -152,8 +152,8 @@ func (p *puller) room() (messages, bytes int) {
 	return p.maxMessages - p.messages, p.maxBytes - p.bytes
 }
 
-// limit converts a flow control setting. Zero or less means no limit.
-func limit(n int64) int {
+// flowLimit converts a flow control setting. Zero or less means no limit.
+func flowLimit(n int64) int {
 	if n <= 0 || n > math.MaxInt32 {
 		return math.MaxInt32
 	}
@@ -176,7 +176,7 @@ func (s *Server) StreamingPull(ss pb.Subscriber_StreamingPullServer) error {
 	if err := checkDeadline(r.StreamAckDeadlineSeconds); err != nil {
 		return err
 	}
-	p := &puller{maxMessages: limit(r.MaxOutstandingMessages), maxBytes: limit(r.MaxOutstandingBytes),
+	p := &puller{maxMessages: flowLimit(r.MaxOutstandingMessages), maxBytes: flowLimit(r.MaxOutstandingBytes),
 		lease: time.Duration(r.StreamAckDeadlineSeconds) * time.Second, keepAlive: r.ProtocolVersion >= 1}
 	w := &waiter{wake: make(chan struct{}, 1)}
 	ctx, cancel := context.WithCancelCause(ss.Context())
@@ -260,7 +260,7 @@ func (s *Server) sendTo(ctx context.Context, ss pb.Subscriber_StreamingPullServe
 		messages, bytes := p.room()
 		var out []*pb.ReceivedMessage
 		if messages > 0 && bytes > 0 {
-			out = q.take(p, min(messages, maxPull), min(bytes, maxResponse), p.lease)
+			out = q.takeMessages(p, min(messages, maxPull), min(bytes, maxResponse), p.lease)
 		} else {
 			p.full = true
 		}
@@ -271,7 +271,7 @@ func (s *Server) sendTo(ctx context.Context, ss pb.Subscriber_StreamingPullServe
 		cfg := q.cfg
 		if len(out) == 0 && !ping {
 			q.waiters = append(q.waiters, w)
-		} else if q.pending() {
+		} else if q.mayHaveMessages() {
 			q.wakeWaiter()
 		}
 		s.mu.Unlock()
@@ -289,7 +289,7 @@ func (s *Server) sendTo(ctx context.Context, ss pb.Subscriber_StreamingPullServe
 		if i := s.matchDeliveryFault(cfg.Name, out); i != nil {
 			i.Answered(true)
 			if i.Fault().Cut {
-				cut(ctx)
+				closeConnection(ctx)
 			}
 			continue
 		}
@@ -303,7 +303,7 @@ func (s *Server) sendTo(ctx context.Context, ss pb.Subscriber_StreamingPullServe
 			s.traceRequest("StreamingPull", &pb.PullRequest{Subscription: cfg.Name}, &pb.PullResponse{ReceivedMessages: out}, nil)
 		}
 		s.chargeDeliveries(cfg.Name, len(out))
-		if err := s.admit("StreamingPull", &pb.PullRequest{Subscription: cfg.Name}); err != nil {
+		if err := s.checkQuota("StreamingPull", &pb.PullRequest{Subscription: cfg.Name}); err != nil {
 			return err
 		}
 	}

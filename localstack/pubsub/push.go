@@ -39,7 +39,7 @@ func newPushClient() *http.Client {
 	}
 }
 
-func (q *subscription) pushes() bool { return q.cfg.GetPushConfig().GetPushEndpoint() != "" }
+func (q *subscription) isPush() bool { return q.cfg.GetPushConfig().GetPushEndpoint() != "" }
 
 // configureLocked replaces the configuration, and starts or stops pushing.
 func (q *subscription) configureLocked(cfg *pb.Subscription) {
@@ -48,7 +48,7 @@ func (q *subscription) configureLocked(cfg *pb.Subscription) {
 	}
 	q.cfg = cfg
 	q.wakeAllWaiters()
-	for ; q.pushes() && !q.server.closed && q.pushers < pushWorkers; q.pushers++ {
+	for ; q.isPush() && !q.server.closed && q.pushers < pushWorkers; q.pushers++ {
 		q.server.pushing.Go(q.push)
 	}
 }
@@ -61,8 +61,8 @@ func (q *subscription) push() {
 	w := &waiter{wake: make(chan struct{}, 1)}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for q.pushes() && !q.gone && !s.closed {
-		out := q.take(nil, 1, maxResponse, q.lease())
+	for q.isPush() && !q.gone && !s.closed {
+		out := q.takeMessages(nil, 1, maxResponse, q.leaseDuration())
 		if len(out) == 0 {
 			q.waiters = append(q.waiters, w)
 			s.mu.Unlock()
@@ -70,12 +70,12 @@ func (q *subscription) push() {
 			s.mu.Lock()
 			continue
 		}
-		if q.pending() {
+		if q.mayHaveMessages() {
 			q.wakeWaiter()
 		}
 		cfg := q.cfg
 		ctx, cancel := context.WithCancel(s.life)
-		deadline := s.clock.AfterFunc(q.lease(), cancel)
+		deadline := s.clock.AfterFunc(q.leaseDuration(), cancel)
 		s.mu.Unlock()
 		acked := s.post(ctx, cfg, out[0])
 		deadline.Stop()

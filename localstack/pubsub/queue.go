@@ -92,15 +92,15 @@ func (q *subscription) append(msgs []*pb.PubsubMessage) {
 			q.laneOf(m.OrderingKey).append(it)
 			continue
 		}
-		q.queue(it)
+		q.enqueue(it)
 	}
 	if n > 0 {
 		q.wakeWaiter()
 	}
 }
 
-// queue makes an unordered item ready.
-func (q *subscription) queue(it *item) {
+// enqueue makes an unordered item ready.
+func (q *subscription) enqueue(it *item) {
 	it.state = ready
 	if it.queued {
 		return
@@ -113,12 +113,12 @@ func (q *subscription) queue(it *item) {
 	}
 }
 
-// take leases and returns at most the given number of messages. Their total
-// size stays within bytes, except that the first message is always taken. p is
-// the receiving stream, or nil for a Pull or a push.
-func (q *subscription) take(p *puller, most, bytes int, lease time.Duration) []*pb.ReceivedMessage {
+// takeMessages leases and returns at most the given number of messages. Their
+// total size stays within bytes, except that the first message is always taken.
+// p is the receiving stream, or nil for a Pull or a push.
+func (q *subscription) takeMessages(p *puller, most, bytes int, lease time.Duration) []*pb.ReceivedMessage {
 	q.applyRetention()
-	defer q.arm()
+	defer q.armTimer()
 	var out []*pb.ReceivedMessage
 	var batch []pb.ReceivedMessage
 	deadline := q.server.clock.Now().Add(lease)
@@ -197,7 +197,7 @@ func (q *subscription) leaseItem(it *item, r *pb.ReceivedMessage, p *puller, dea
 		p.bytes += it.size
 	}
 	q.leases[it.lease] = it
-	q.alarm(alarm{deadline, it, it.lease})
+	q.addAlarm(alarm{deadline, it, it.lease})
 	r.AckId = q.ackID(it.lease)
 	r.Message = it.msg
 	if q.cfg.DeadLetterPolicy != nil && !q.server.agentDenied {
@@ -279,18 +279,18 @@ func (q *subscription) failDelivery(it *item, nacked bool) {
 	if d := q.backoff(it); d > 0 {
 		it.state = inBackoff
 		it.deadline = q.server.clock.Now().Add(d)
-		q.alarm(alarm{it.deadline, it, uint64(it.attempts)})
-		q.arm()
+		q.addAlarm(alarm{it.deadline, it, uint64(it.attempts)})
+		q.armTimer()
 	}
 	if it.lane != nil {
 		it.lane.rewind(it)
 		if !nacked {
-			it.lane.revoke(it)
+			it.lane.revokeLaterLeases(it)
 		}
 	}
 	q.release(it)
 	if it.state == ready && it.lane == nil {
-		q.queue(it)
+		q.enqueue(it)
 	}
 	q.wakeWaiter()
 }
@@ -300,9 +300,9 @@ func (q *subscription) failDelivery(it *item, nacked bool) {
 func (q *subscription) backoff(it *item) time.Duration {
 	var low, high time.Duration
 	if q.cfg.RetryPolicy != nil {
-		low, high = backoffs(q.cfg.RetryPolicy)
+		low, high = backoffRange(q.cfg.RetryPolicy)
 	}
-	if q.pushes() {
+	if q.isPush() {
 		low, high = max(low, minPushBackoff), max(cmp.Or(high, maxPushBackoff), minPushBackoff)
 	}
 	return min(low<<min(it.attempts-1, 16), high)
@@ -346,8 +346,8 @@ func (q *subscription) retention() time.Duration {
 	return d
 }
 
-// drop discards all messages.
-func (q *subscription) drop() {
+// dropAllMessages discards all messages.
+func (q *subscription) dropAllMessages() {
 	if q.timer != nil {
 		q.timer.Stop()
 		q.timer = nil

@@ -28,8 +28,8 @@ func quotaExceeded(metric string) error {
 	return status.Errorf(codes.ResourceExhausted, "Quota exceeded for quota metric 'pubsub.googleapis.com/%s' of service 'pubsub.googleapis.com'.", metric)
 }
 
-// admit returns an error if the quota for the request is used up.
-func (s *Server) admit(method string, req any) (err error) {
+// checkQuota returns an error if the quota for the request is used up.
+func (s *Server) checkQuota(method string, req any) (err error) {
 	switch classOf(method) {
 	case fault.Admin.Ops():
 		if !s.adminQuota.Take(1) {

@@ -66,7 +66,7 @@ func (s *Server) Seek(_ context.Context, r *pb.SeekRequest) (*pb.SeekResponse, e
 func (q *subscription) seek(wanted func(*pb.PubsubMessage) bool) {
 	q.applyRetention()
 	items := append([]*item(nil), q.all.items[q.all.head:]...)
-	q.drop()
+	q.dropAllMessages()
 	for _, old := range items {
 		it := &item{msg: old.msg, size: old.size, attempts: old.attempts, state: done}
 		q.all.push(it)
@@ -78,7 +78,7 @@ func (q *subscription) seek(wanted func(*pb.PubsubMessage) bool) {
 		if q.cfg.EnableMessageOrdering && it.msg.OrderingKey != "" {
 			q.laneOf(it.msg.OrderingKey).append(it)
 		} else {
-			q.queue(it)
+			q.enqueue(it)
 		}
 	}
 	q.wakeAllWaiters()
@@ -147,7 +147,7 @@ func (s *Server) GetSnapshot(_ context.Context, r *pb.GetSnapshotRequest) (*pb.S
 func (s *Server) ListSnapshots(_ context.Context, r *pb.ListSnapshotsRequest) (*pb.ListSnapshotsResponse, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	names, next, err := page(s.snapshots, r.Project+"/", r.PageSize, r.PageToken)
+	names, next, err := paginate(s.snapshots, r.Project+"/", r.PageSize, r.PageToken)
 	if err != nil {
 		return nil, err
 	}

@@ -113,7 +113,7 @@ func New(opts ...Option) *Server {
 		o(s)
 	}
 	s.grpc = grpc.NewServer(
-		grpc.Creds(&plaintext{server: s, TransportCredentials: insecureCredentials}),
+		grpc.Creds(&plaintextCredentials{server: s, TransportCredentials: insecureCredentials}),
 		grpc.UnaryInterceptor(s.interceptUnary), grpc.StreamInterceptor(s.interceptStream),
 		grpc.MaxRecvMsgSize(maxRequest), grpc.WaitForHandlers(true),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
@@ -191,10 +191,10 @@ func (s *Server) Close(ctx context.Context) error {
 	}
 }
 
-// plaintext implements gRPC's transport credentials without TLS. Its handshake
-// records each connection, so that a fault can close it, and hands HTTP/1.1
-// connections to the REST server.
-type plaintext struct {
+// plaintextCredentials implements gRPC's transport credentials without TLS. Its
+// handshake records each connection, so that a fault can close it, and hands
+// HTTP/1.1 connections to the REST server.
+type plaintextCredentials struct {
 	credentials.TransportCredentials
 	server *Server
 }
@@ -210,7 +210,7 @@ type peerInfo struct {
 // prefix.
 const http2Preface = "PRI"
 
-func (p *plaintext) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (p *plaintextCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	inner, info, err := p.TransportCredentials.ServerHandshake(raw)
 	if err != nil {
 		return nil, nil, err
@@ -236,7 +236,7 @@ func (p *plaintext) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInf
 	return nil, nil, credentials.ErrConnDispatched
 }
 
-func (p *plaintext) Clone() credentials.TransportCredentials { return p }
+func (p *plaintextCredentials) Clone() credentials.TransportCredentials { return p }
 
 // conn is one client's connection.
 type conn struct {

@@ -63,19 +63,19 @@ func (s *Server) acknowledgeLocked(q *subscription, ids []string) error {
 			if it = q.stale[lease]; it != nil {
 				q.ack(it) // PS-F-16: the ack may succeed although another client holds the message
 			}
-		case it == nil, once && s.strict && s.overdue(it):
-			failed = fail(failed, ids[i], invalidAckID)
+		case it == nil, once && s.strict && s.isOverdue(it):
+			failed = addFailure(failed, ids[i], invalidAckID)
 		case disordered[it.lane]:
-			failed = fail(failed, ids[i], unorderedAckID)
+			failed = addFailure(failed, ids[i], unorderedAckID)
 		case q.dropsAck(it):
 			if once {
-				failed = fail(failed, ids[i], invalidAckID)
+				failed = addFailure(failed, ids[i], invalidAckID)
 			}
 		default:
 			q.ack(it)
 		}
 	}
-	return failure(failed)
+	return ackFailureError(failed)
 }
 
 // outOfOrderLanes returns the lanes whose acks are out of order or skip an earlier
@@ -109,7 +109,7 @@ func (q *subscription) outOfOrderLanes(leases []uint64) map[*lane]bool {
 	return bad
 }
 
-func (s *Server) overdue(it *item) bool { return it.deadline.Before(s.clock.Now()) }
+func (s *Server) isOverdue(it *item) bool { return it.deadline.Before(s.clock.Now()) }
 
 // parseAckIDs returns the lease numbers of ids, or an error if any ID was never
 // issued.
@@ -125,7 +125,7 @@ func (q *subscription) parseAckIDs(ids []string) ([]uint64, error) {
 	return leases, nil
 }
 
-func fail(failed map[string]string, id, why string) map[string]string {
+func addFailure(failed map[string]string, id, why string) map[string]string {
 	if failed == nil {
 		failed = map[string]string{}
 	}
@@ -133,9 +133,9 @@ func fail(failed map[string]string, id, why string) map[string]string {
 	return failed
 }
 
-// failure returns the error that lists the failed ack IDs, or nil if there are
-// none.
-func failure(failed map[string]string) error {
+// ackFailureError returns the error that lists the failed ack IDs, or nil if
+// there are none.
+func ackFailureError(failed map[string]string) error {
 	if len(failed) == 0 {
 		return nil
 	}
@@ -182,9 +182,9 @@ func (s *Server) modifyDeadlinesLocked(q *subscription, ids []string, seconds in
 	var failed map[string]string
 	for i, lease := range leases {
 		it := q.leases[lease]
-		if it == nil || once && s.strict && s.overdue(it) {
+		if it == nil || once && s.strict && s.isOverdue(it) {
 			if once {
-				failed = fail(failed, ids[i], invalidAckID)
+				failed = addFailure(failed, ids[i], invalidAckID)
 			}
 			continue
 		}
@@ -198,20 +198,20 @@ func (s *Server) modifyDeadlinesLocked(q *subscription, ids []string, seconds in
 			q.extend(it, time.Duration(seconds)*time.Second)
 		}
 	}
-	q.arm()
-	return failure(failed)
+	q.armTimer()
+	return ackFailureError(failed)
 }
 
 // extend sets the deadline of a lease, which may have expired.
 func (q *subscription) extend(it *item, d time.Duration) {
 	if it.state != held {
-		if it.lane != nil && !it.lane.retake(it) {
+		if it.lane != nil && !it.lane.renewExpiredLease(it) {
 			return
 		}
 		it.state = held
 	}
 	it.deadline = q.server.clock.Now().Add(d)
-	q.alarm(alarm{it.deadline, it, it.lease})
+	q.addAlarm(alarm{it.deadline, it, it.lease})
 }
 
 // deadLetter publishes a message that has used up its deliveries to the

@@ -32,7 +32,7 @@ func (s *Server) CreateSubscription(_ context.Context, r *pb.Subscription) (*pb.
 		p.MaxDeliveryAttempts = minAttempts
 	}
 	if p := cfg.RetryPolicy; p != nil {
-		low, high := backoffs(p)
+		low, high := backoffRange(p)
 		p.MinimumBackoff, p.MaximumBackoff = durationpb.New(low), durationpb.New(high)
 	}
 	cfg.State = pb.Subscription_ACTIVE
@@ -196,7 +196,7 @@ func (s *Server) ListSubscriptions(_ context.Context, r *pb.ListSubscriptionsReq
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.expireAllLocked()
-	names, next, err := page(s.subs, r.Project+"/", r.PageSize, r.PageToken)
+	names, next, err := paginate(s.subs, r.Project+"/", r.PageSize, r.PageToken)
 	if err != nil {
 		return nil, err
 	}
@@ -225,7 +225,7 @@ func (q *subscription) removeLocked() {
 	delete(q.server.subs, q.cfg.Name)
 	q.server.lastLease = max(q.server.lastLease, q.last)
 	q.detach()
-	q.drop()
+	q.dropAllMessages()
 	q.gone = true
 	q.wakeAllWaiters()
 }
@@ -234,7 +234,7 @@ func (q *subscription) removeLocked() {
 // expiration policy allows (PS-F-43), and reports whether it did.
 func (q *subscription) expireLocked() bool {
 	ttl := q.cfg.GetExpirationPolicy().GetTtl()
-	if ttl == nil || len(q.waiters) > 0 || q.pushes() || q.server.clock.Now().Sub(q.used) <= ttl.AsDuration() {
+	if ttl == nil || len(q.waiters) > 0 || q.isPush() || q.server.clock.Now().Sub(q.used) <= ttl.AsDuration() {
 		return false
 	}
 	q.removeLocked()

@@ -114,7 +114,7 @@ func (s *Server) GetTopic(_ context.Context, r *pb.GetTopicRequest) (*pb.Topic, 
 func (s *Server) ListTopics(_ context.Context, r *pb.ListTopicsRequest) (*pb.ListTopicsResponse, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	names, next, err := page(s.topics, r.Project+"/", r.PageSize, r.PageToken)
+	names, next, err := paginate(s.topics, r.Project+"/", r.PageSize, r.PageToken)
 	if err != nil {
 		return nil, err
 	}
@@ -125,9 +125,9 @@ func (s *Server) ListTopics(_ context.Context, r *pb.ListTopicsRequest) (*pb.Lis
 	return res, nil
 }
 
-// page returns one sorted page of the names that have the prefix and come after
-// token.
-func page[V any](all map[string]V, prefix string, size int32, token string) (names []string, next string, err error) {
+// paginate returns one sorted page of the names that have the prefix and come
+// after token.
+func paginate[V any](all map[string]V, prefix string, size int32, token string) (names []string, next string, err error) {
 	if size < 0 {
 		return nil, "", invalid("page_size is negative")
 	}
@@ -157,7 +157,7 @@ func (s *Server) ListTopicSubscriptions(_ context.Context, r *pb.ListTopicSubscr
 	for _, sub := range t.subs {
 		of[sub.cfg.Name] = struct{}{}
 	}
-	names, next, err := page(of, "", r.PageSize, r.PageToken)
+	names, next, err := paginate(of, "", r.PageSize, r.PageToken)
 	return &pb.ListTopicSubscriptionsResponse{Subscriptions: names, NextPageToken: next}, err
 }
 
@@ -174,7 +174,7 @@ func (s *Server) ListTopicSnapshots(_ context.Context, r *pb.ListTopicSnapshotsR
 			of[n] = struct{}{}
 		}
 	}
-	names, next, err := page(of, "", r.PageSize, r.PageToken)
+	names, next, err := paginate(of, "", r.PageSize, r.PageToken)
 	return &pb.ListTopicSnapshotsResponse{Snapshots: names, NextPageToken: next}, err
 }
 
@@ -206,7 +206,7 @@ func (s *Server) DetachSubscription(_ context.Context, r *pb.DetachSubscriptionR
 		return nil, err
 	}
 	sub.detach()
-	sub.drop()
+	sub.dropAllMessages()
 	cfg := proto.Clone(sub.cfg).(*pb.Subscription)
 	cfg.Detached = true
 	sub.cfg = cfg

@@ -38,20 +38,20 @@ type channel struct {
 	ticking *clock.Timer // the timer that checks the consumer timeout in V3
 }
 
-// newChannel creates a channel for frame f, which must be channel.open. If it
-// is not, or the connection has too many channels, newChannel closes the
-// connection and returns nil.
-func (c *conn) newChannel(f amqp.Frame) *channel {
+// newChannelLocked creates a channel for frame f, which must be channel.open.
+// If it is not, or the connection has too many channels, newChannelLocked
+// closes the connection and returns nil.
+func (c *conn) newChannelLocked(f amqp.Frame) *channel {
 	d := amqp.NewDecoder(f.Payload)
 	m := amqp.Method(d.Uint32())
 	if f.Type != amqp.FrameMethod || m != amqp.ChannelOpen {
 		e := refuse(amqp.ChannelError, "expected 'channel.open'")
 		e.method = m
-		c.fail(e)
+		c.failLocked(e)
 		return nil
 	}
 	if c.channelMax > 0 && len(c.channels) >= c.channelMax {
-		c.fail(refuse(amqp.NotAllowed, "number of channels opened (%d) has reached the negotiated channel_max (%d)", len(c.channels), c.channelMax))
+		c.failLocked(refuse(amqp.NotAllowed, "number of channels opened (%d) has reached the negotiated channel_max (%d)", len(c.channels), c.channelMax))
 		return nil
 	}
 	ch := &channel{c: c, id: f.Channel, consumers: map[string]*consumer{}, nextTag: 1}
@@ -60,9 +60,9 @@ func (c *conn) newChannel(f amqp.Frame) *channel {
 	return ch
 }
 
-// sortedChannels returns the connection's channels by number, so that their deliveries
-// are requeued in a deterministic order.
-func (c *conn) sortedChannels() []*channel {
+// sortedChannelsLocked returns the connection's channels by number, so that
+// their deliveries are requeued in a deterministic order.
+func (c *conn) sortedChannelsLocked() []*channel {
 	ids := slices.Sorted(maps.Keys(c.channels))
 	list := make([]*channel, len(ids))
 	for i, id := range ids {
@@ -79,17 +79,17 @@ func (ch *channel) handleFrame(f amqp.Frame) {
 		return
 	}
 	if ch.closed {
-		ch.afterClose(f)
+		ch.handleAfterClose(f)
 		return
 	}
 	var e *exception
 	switch f.Type {
 	case amqp.FrameMethod:
-		e = ch.methodFrame(f.Payload)
+		e = ch.handleMethodFrame(f.Payload)
 	case amqp.FrameHeader:
-		e = ch.headerFrame(f.Payload)
+		e = ch.handleHeaderFrame(f.Payload)
 	case amqp.FrameBody:
-		e = ch.bodyFrame(f.Payload)
+		e = ch.handleBodyFrame(f.Payload)
 	}
 	if e != nil && e.code == amqp.UnexpectedFrame && ch.publish.stage != idle {
 		e.method = amqp.BasicPublish
@@ -99,9 +99,10 @@ func (ch *channel) handleFrame(f amqp.Frame) {
 	}
 }
 
-// afterClose handles a frame on a closed channel. It ignores all frames except
-// close and close-ok, because the client may not have seen the close yet.
-func (ch *channel) afterClose(f amqp.Frame) {
+// handleAfterClose handles a frame on a closed channel. It ignores all frames
+// except close and close-ok, because the client may not have seen the close
+// yet.
+func (ch *channel) handleAfterClose(f amqp.Frame) {
 	if f.Type != amqp.FrameMethod {
 		return
 	}
@@ -114,7 +115,7 @@ func (ch *channel) afterClose(f amqp.Frame) {
 	}
 }
 
-func (ch *channel) methodFrame(payload []byte) *exception {
+func (ch *channel) handleMethodFrame(payload []byte) *exception {
 	d := amqp.NewDecoder(payload)
 	m := amqp.Method(d.Uint32())
 	if ch.publish.stage != idle {
@@ -139,7 +140,7 @@ func (ch *channel) handleMethod(m amqp.Method, payload []byte) *exception {
 	fields := d.Rest()
 	e := ch.dispatch(m, &d)
 	if d.Err() != nil {
-		e = undecodable(fields, d.Err())
+		e = refuseUndecodable(fields, d.Err())
 	}
 	if e != nil && e.method == 0 {
 		e.method = m
@@ -226,7 +227,7 @@ func (ch *channel) flow(d *amqp.Decoder) *exception {
 // send sends method m. The fields function appends its arguments.
 func (ch *channel) send(m amqp.Method, fields func(b []byte) []byte) {
 	if !ch.muted {
-		ch.c.sendMethod(ch.id, m, fields)
+		ch.c.sendMethodLocked(ch.id, m, fields)
 	}
 }
 
@@ -239,7 +240,7 @@ func (ch *channel) fail(e *exception) {
 		return
 	}
 	if !amqp.Soft(e.code) {
-		ch.c.fail(e)
+		ch.c.failLocked(e)
 		return
 	}
 	ch.flushConfirms()
@@ -268,7 +269,7 @@ func (ch *channel) teardown() {
 		ch.ticking.Stop()
 	}
 	consumers := ch.order
-	ch.detach()
+	ch.detachConsumers()
 	ch.requeueAll(failed)
 	for _, c := range consumers {
 		c.q.consumerGone()
@@ -282,17 +283,17 @@ func (ch *channel) suspend() {
 	}
 }
 
-// detach removes the channel's consumers from their queues.
-func (ch *channel) detach() {
+// detachConsumers removes the channel's consumers from their queues.
+func (ch *channel) detachConsumers() {
 	for _, c := range ch.order {
 		c.q.removeConsumer(c)
 	}
 	ch.order, ch.consumers = nil, nil
 }
 
-// pump delivers messages to the channel's consumers that are ready.
-func (ch *channel) pump() {
+// deliverReady delivers messages to the channel's consumers that are ready.
+func (ch *channel) deliverReady() {
 	for i := 0; i < len(ch.order); i++ {
-		ch.order[i].q.pump()
+		ch.order[i].q.deliverReady()
 	}
 }

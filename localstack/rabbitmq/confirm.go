@@ -62,8 +62,8 @@ func (ch *channel) flushConfirms() {
 	f.first = 0
 }
 
-// flushConfirms sends the unsent confirms of all the connection's channels.
-func (c *conn) flushConfirms() {
+// flushConfirmsLocked sends the unsent confirms of all the connection's channels.
+func (c *conn) flushConfirmsLocked() {
 	for i, ch := range c.confirming {
 		if !ch.closed {
 			ch.flushConfirms()

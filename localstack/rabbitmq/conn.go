@@ -77,7 +77,7 @@ func newConn(s *Server, nc net.Conn, head []byte) *conn {
 		exclusive: map[*queue]struct{}{}, gone: make(chan struct{}), in: make([]byte, len(head), 16<<10),
 	}
 	copy(c.in, head)
-	c.out.init(nc, c.resume)
+	c.out.init(nc, c.resumeDeliveries)
 	return c
 }
 
@@ -96,15 +96,15 @@ func (c *conn) serve() {
 	}
 	shake := time.AfterFunc(handshakeTimeout, c.abortSlowHandshake)
 	defer shake.Stop()
-	go c.out.write()
-	for c.handle() && c.read() {
+	go c.out.writeLoop()
+	for c.handleInput() && c.readInput() {
 	}
 	c.s.mu.Lock()
 	c.s.turn = 0
-	c.teardown()
+	c.teardownLocked()
 	c.state = ended
 	delete(c.s.conns, c)
-	c.s.wakeWriters()
+	c.s.wakeWritersLocked()
 	c.s.mu.Unlock()
 	c.out.end()
 	<-c.out.done
@@ -114,8 +114,8 @@ func (c *conn) serve() {
 	}
 }
 
-// read waits for more input. It returns false if the connection has ended.
-func (c *conn) read() bool {
+// readInput waits for more input. It returns false if the connection has ended.
+func (c *conn) readInput() bool {
 	c.out.waitForRoom()
 	if cap(c.in)-len(c.in) < 4<<10 || c.bufferFilled && cap(c.in) < 2*defaultFrameMax {
 		grown := make([]byte, len(c.in), 2*cap(c.in))
@@ -129,20 +129,20 @@ func (c *conn) read() bool {
 	return err == nil || n > 0
 }
 
-// handle processes all complete frames of the input in one turn, that is, under
-// one acquisition of the server's lock. It returns false if the connection must
-// end.
-func (c *conn) handle() bool {
+// handleInput processes all complete frames of the input in one turn, that is,
+// under one acquisition of the server's lock. It returns false if the
+// connection must end.
+func (c *conn) handleInput() bool {
 	c.s.mu.Lock()
 	defer c.s.mu.Unlock()
-	c.s.beginTurn()
+	c.s.beginTurnLocked()
 	rest := c.in
 	for c.state != ended {
 		if c.state == greeting {
 			if len(rest) < len(amqp.Protocol) {
 				break
 			}
-			c.greet([8]byte(rest))
+			c.greetLocked([8]byte(rest))
 			rest = rest[8:]
 			continue
 		}
@@ -150,40 +150,40 @@ func (c *conn) handle() bool {
 		// RabbitMQ allows that (RMQ-F-31).
 		f, n, err := amqp.ParseFrame(rest, c.frameMax)
 		if err != nil {
-			c.badFrame(err)
+			c.rejectFrameLocked(err)
 			break
 		}
 		if n == 0 {
 			break
 		}
 		rest = rest[n:]
-		c.handleFrame(f)
+		c.handleFrameLocked(f)
 	}
 	n := copy(c.in, rest)
 	c.in = c.in[:n]
 	if n == 0 && cap(c.in) > 2*defaultFrameMax {
 		c.in = make([]byte, 0, 16<<10)
 	}
-	c.flushConfirms()
-	c.s.wakeWriters()
+	c.flushConfirmsLocked()
+	c.s.wakeWritersLocked()
 	return c.state != ended
 }
 
-func (c *conn) badFrame(err error) {
+func (c *conn) rejectFrameLocked(err error) {
 	var fe *amqp.FrameError
 	if c.state >= running && errors.As(err, &fe) {
 		reason := fmt.Sprintf("{invalid_frame_end_marker,%d}", fe.End)
 		if fe.Max > 0 {
 			reason = fmt.Sprintf("{frame_too_large,%d,%d}", fe.Size, c.frameMax-amqp.FrameOverhead)
 		}
-		c.sendClose(refuse(amqp.FrameErrorCode, "%s: %s", describe(amqp.Frame{Type: fe.Frame.Type}), reason))
+		c.sendCloseLocked(refuse(amqp.FrameErrorCode, "%s: %s", describeFrame(amqp.Frame{Type: fe.Frame.Type}), reason))
 	}
 	c.state = ended // the start of the next frame is unknown
 }
 
-// send lets f append to the connection's output, and schedules the writer to be
-// woken at the end of the turn.
-func (c *conn) send(f func(b []byte) []byte) {
+// sendLocked lets f append to the connection's output, and schedules the writer
+// to be woken at the end of the turn.
+func (c *conn) sendLocked(f func(b []byte) []byte) {
 	if c.out.add(f) && !c.dirty {
 		c.dirty = true
 		c.s.dirty = append(c.s.dirty, c)
@@ -191,13 +191,13 @@ func (c *conn) send(f func(b []byte) []byte) {
 	c.sending.Add(1)
 }
 
-// sendMethod sends method m. The fields function appends its arguments, and is nil
-// if m has none.
-func (c *conn) sendMethod(channel uint16, m amqp.Method, fields func(b []byte) []byte) {
+// sendMethodLocked sends method m. The fields function appends its arguments,
+// and is nil if m has none.
+func (c *conn) sendMethodLocked(channel uint16, m amqp.Method, fields func(b []byte) []byte) {
 	if c.muted {
 		return
 	}
-	c.send(func(b []byte) []byte {
+	c.sendLocked(func(b []byte) []byte {
 		start := len(b)
 		b = amqp.BeginFrame(b, amqp.FrameMethod, channel)
 		b = binary.BigEndian.AppendUint32(b, uint32(m))
@@ -208,40 +208,40 @@ func (c *conn) sendMethod(channel uint16, m amqp.Method, fields func(b []byte) [
 	})
 }
 
-// handleFrame validates a frame, and passes it to its channel or to
-// handleControlFrame.
-func (c *conn) handleFrame(f amqp.Frame) {
+// handleFrameLocked validates a frame, and passes it to its channel or to
+// handleControlFrameLocked.
+func (c *conn) handleFrameLocked(f amqp.Frame) {
 	if f.Type == amqp.FrameHeartbeat {
 		if f.Channel != 0 || len(f.Payload) > 0 {
-			c.fail(refuse(amqp.UnexpectedFrame, "%s", describe(f)))
+			c.failLocked(refuse(amqp.UnexpectedFrame, "%s", describeFrame(f)))
 		}
 		return
 	}
 	switch {
 	case f.Type == amqp.FrameMethod && len(f.Payload) >= 4, f.Type == amqp.FrameHeader && len(f.Payload) >= 12, f.Type == amqp.FrameBody:
 	default:
-		c.fail(refuse(amqp.FrameErrorCode, "%s: unknown_frame", describe(f)))
+		c.failLocked(refuse(amqp.FrameErrorCode, "%s: unknown_frame", describeFrame(f)))
 		return
 	}
 	if f.Channel == 0 || c.state != running {
-		c.handleControlFrame(f)
+		c.handleControlFrameLocked(f)
 		return
 	}
 	ch := c.channels[f.Channel]
 	if ch == nil {
-		if ch = c.newChannel(f); ch == nil {
+		if ch = c.newChannelLocked(f); ch == nil {
 			return
 		}
 	}
 	ch.handleFrame(f)
 }
 
-// handleControlFrame handles a frame on channel 0, and any frame that arrives
-// while the connection is not open.
-func (c *conn) handleControlFrame(f amqp.Frame) {
+// handleControlFrameLocked handles a frame on channel 0, and any frame that
+// arrives while the connection is not open.
+func (c *conn) handleControlFrameLocked(f amqp.Frame) {
 	if f.Type != amqp.FrameMethod {
 		if c.state == running {
-			c.fail(refuse(amqp.UnexpectedFrame, "%s", describe(f)))
+			c.failLocked(refuse(amqp.UnexpectedFrame, "%s", describeFrame(f)))
 		}
 		return
 	}
@@ -252,12 +252,12 @@ func (c *conn) handleControlFrame(f amqp.Frame) {
 		case amqp.ConnectionCloseOk:
 			c.state = ended
 		case amqp.ConnectionClose:
-			c.sendMethod(0, amqp.ConnectionCloseOk, nil)
+			c.sendMethodLocked(0, amqp.ConnectionCloseOk, nil)
 		}
 		return
 	}
 	if f.Channel != 0 {
-		c.fail(refuse(amqp.ChannelError, "unexpected method in connection state %d", c.state))
+		c.failLocked(refuse(amqp.ChannelError, "unexpected method in connection state %d", c.state))
 		return
 	}
 	if c.s.tracing() {
@@ -266,66 +266,66 @@ func (c *conn) handleControlFrame(f amqp.Frame) {
 	if c.s.faults.Armed() != nil {
 		if inj := c.matchFault(hasResponse(m), 0, m.String(), func(string) bool { return false }); inj != nil {
 			d := amqp.NewDecoder(slices.Clone(d.Rest()))
-			c.injectFault(inj, func() { c.controlMethod(m, d) })
+			c.injectFaultLocked(inj, func() { c.handleControlMethodLocked(m, d) })
 			return
 		}
 	}
-	c.controlMethod(m, d)
+	c.handleControlMethodLocked(m, d)
 }
 
-func (c *conn) controlMethod(m amqp.Method, d amqp.Decoder) {
+func (c *conn) handleControlMethodLocked(m amqp.Method, d amqp.Decoder) {
 	fields := d.Rest()
-	e := c.handshake(m, &d)
+	e := c.dispatchLocked(m, &d)
 	if d.Err() != nil {
-		e = undecodable(fields, d.Err())
+		e = refuseUndecodable(fields, d.Err())
 	}
 	if e != nil {
 		if e.method == 0 {
 			e.method = m
 		}
-		c.fail(e)
+		c.failLocked(e)
 	}
 }
 
-// fail sends connection.close, which the client must confirm.
-func (c *conn) fail(e *exception) { c.failWithin(e, closeOkTimeout) }
+// failLocked sends connection.close, which the client must confirm.
+func (c *conn) failLocked(e *exception) { c.failWithinLocked(e, closeOkTimeout) }
 
-// failWithin sends connection.close, and disconnects the client if it hasn't
-// confirmed the close within the given time.
-func (c *conn) failWithin(e *exception, patience time.Duration) {
+// failWithinLocked sends connection.close, and disconnects the client if it
+// hasn't confirmed the close within the given time.
+func (c *conn) failWithinLocked(e *exception, patience time.Duration) {
 	if c.state == closing || c.state == ended {
 		return
 	}
 	if e.code == 0 || c.state < opening { // before tuning completes, disconnect without connection.close
-		c.closeAfterFlush()
+		c.closeAfterFlushLocked()
 		return
 	}
-	c.sendClose(e)
-	c.teardown()
+	c.sendCloseLocked(e)
+	c.teardownLocked()
 	c.state = closing
 	c.hangUp = time.AfterFunc(patience, c.abort)
 }
 
-// awaitClientClose waits for the client to close the socket after close-ok, as RabbitMQ
-// does. A client may report an error if the socket closes before it has read
-// close-ok.
-func (c *conn) awaitClientClose() {
+// awaitClientCloseLocked waits for the client to close the socket after
+// close-ok, as RabbitMQ does. A client may report an error if the socket closes
+// before it has read close-ok.
+func (c *conn) awaitClientCloseLocked() {
 	c.state = closing
 	c.hangUp = time.AfterFunc(closeOkTimeout, c.abort)
 }
 
-func (c *conn) sendClose(e *exception) {
-	c.flushConfirms()
-	c.sendMethod(0, amqp.ConnectionClose, func(b []byte) []byte {
+func (c *conn) sendCloseLocked(e *exception) {
+	c.flushConfirmsLocked()
+	c.sendMethodLocked(0, amqp.ConnectionClose, func(b []byte) []byte {
 		b = binary.BigEndian.AppendUint16(b, uint16(e.code))
 		b = amqp.AppendShort(b, e.text)
 		return binary.BigEndian.AppendUint32(b, uint32(e.method))
 	})
 }
 
-// cut closes the connection without sending connection.close.
-func (c *conn) cut() {
-	c.teardown()
+// cutLocked closes the connection without sending connection.close.
+func (c *conn) cutLocked() {
+	c.teardownLocked()
 	c.state = ended
 	c.abort()
 }
@@ -341,14 +341,14 @@ func (c *conn) abort() {
 	c.out.end()
 }
 
-// teardown releases the connection's deliveries, consumers and exclusive
+// teardownLocked releases the connection's deliveries, consumers and exclusive
 // queues. It may be called more than once.
-func (c *conn) teardown() {
+func (c *conn) teardownLocked() {
 	if c.beat != nil {
 		c.beat.stop()
 		c.beat = nil
 	}
-	channels := c.sortedChannels()
+	channels := c.sortedChannelsLocked()
 	for _, ch := range channels { // so that no channel receives the messages that another requeues
 		ch.suspend()
 	}
@@ -362,11 +362,11 @@ func (c *conn) teardown() {
 	clear(c.exclusive)
 }
 
-// resume restarts deliveries after a full output buffer has drained.
-func (c *conn) resume() {
+// resumeDeliveries restarts deliveries after a full output buffer has drained.
+func (c *conn) resumeDeliveries() {
 	c.s.runTurn(func() {
-		for _, ch := range c.sortedChannels() {
-			ch.pump()
+		for _, ch := range c.sortedChannelsLocked() {
+			ch.deliverReady()
 		}
 	})
 }

@@ -42,7 +42,7 @@ func (c *consumer) deliver(it item) {
 	tag := ch.nextTag
 	ch.nextTag++
 	if !c.noAck {
-		ch.unacked.push(pending{tag: tag, item: it, q: c.q, c: c, due: c.due()})
+		ch.unacked.push(pendingDelivery{tag: tag, item: it, q: c.q, c: c, due: c.startTimeout()})
 		c.inflight++
 		ch.inflight++
 	}
@@ -50,8 +50,8 @@ func (c *consumer) deliver(it item) {
 		return
 	}
 	ch.noteDelivery(c.q, it)
-	props := it.outgoing(c.q, false)
-	ch.c.send(func(b []byte) []byte {
+	props := it.deliveryProperties(c.q, false)
+	ch.c.sendLocked(func(b []byte) []byte {
 		start := len(b)
 		b = amqp.BeginFrame(b, amqp.FrameMethod, ch.id)
 		b = binary.BigEndian.AppendUint32(b, uint32(amqp.BasicDeliver))
@@ -111,7 +111,7 @@ func (ch *channel) qos(d *amqp.Decoder) *exception {
 		ch.global = 0
 	}
 	ch.reply(amqp.BasicQosOk)
-	ch.pump()
+	ch.deliverReady()
 	return nil
 }
 
@@ -129,12 +129,12 @@ func (ch *channel) consume(d *amqp.Decoder) *exception {
 	if name == replyTo {
 		return ch.consumeReplies(tag, noAck, noWait)
 	}
-	q, e := ch.lookup(name, read)
+	q, e := ch.lookupQueue(name, read)
 	if e != nil {
 		return e
 	}
 	if tag == "" {
-		tag = ch.c.s.newName("amq.ctag-")
+		tag = ch.c.s.newNameLocked("amq.ctag-")
 	}
 	c := &consumer{ch: ch, q: q, tag: tag, noAck: noAck, exclusive: exclusive, prefetch: ch.prefetch}
 	if e := c.readArgs(args); e != nil {
@@ -146,10 +146,10 @@ func (ch *channel) consume(d *amqp.Decoder) *exception {
 			return e
 		}
 	case q.quorum && ch.global > 0:
-		return refuse(amqp.NotImplemented, "%s does not support global qos", q.text())
+		return refuse(amqp.NotImplemented, "%s does not support global qos", q.errorName())
 	case q.quorum: // a quorum queue ignores the exclusive flag
 	case exclusive && len(q.consumers) > 0, slices.ContainsFunc(q.consumers, func(o *consumer) bool { return o.exclusive }):
-		return refuse(amqp.AccessRefused, "%s in exclusive use", q.text())
+		return refuse(amqp.AccessRefused, "%s in exclusive use", q.errorName())
 	}
 	ch.consumers[tag] = c
 	ch.order = append(ch.order, c)
@@ -158,7 +158,7 @@ func (ch *channel) consume(d *amqp.Decoder) *exception {
 	}
 	q.addConsumer(c)
 	q.touch()
-	q.pump()
+	q.deliverReady()
 	return nil
 }
 
@@ -170,14 +170,14 @@ func (c *consumer) readArgs(args amqp.Table) *exception {
 		}
 		n, ok := amqp.Int(f.Value)
 		if !ok {
-			return refuse(amqp.PreconditionFailed, "invalid arg '%s' for %s: \"expected integer, got %s\"", f.Name, c.q.text(), typeName(f.Value))
+			return refuse(amqp.PreconditionFailed, "invalid arg '%s' for %s: \"expected integer, got %s\"", f.Name, c.q.errorName(), typeName(f.Value))
 		}
 		if f.Name == "x-priority" {
 			c.priority = int(n)
 			continue
 		}
 		if n < 0 {
-			return refuse(amqp.PreconditionFailed, "invalid arg '%s' for %s: {value_negative,%d}", f.Name, c.q.text(), n)
+			return refuse(amqp.PreconditionFailed, "invalid arg '%s' for %s: {value_negative,%d}", f.Name, c.q.errorName(), n)
 		}
 		c.timeout = n
 	}
@@ -209,7 +209,7 @@ func (ch *channel) get(d *amqp.Decoder) *exception {
 	if d.Err() != nil {
 		return nil
 	}
-	q, e := ch.lookup(name, read)
+	q, e := ch.lookupQueue(name, read)
 	if e != nil {
 		return e
 	}
@@ -217,7 +217,7 @@ func (ch *channel) get(d *amqp.Decoder) *exception {
 		return q.refuseOnStream("basic.get")
 	}
 	if q.quorum && q.singleActive {
-		return refuse(amqp.ResourceLocked, "cannot obtain access to locked %s. basic.get operations are not supported by quorum queues with single active consumer", q.text())
+		return refuse(amqp.ResourceLocked, "cannot obtain access to locked %s. basic.get operations are not supported by quorum queues with single active consumer", q.errorName())
 	}
 	q.touch()
 	q.dropExpired()
@@ -231,8 +231,8 @@ func (ch *channel) get(d *amqp.Decoder) *exception {
 	tag := ch.nextTag
 	ch.nextTag++
 	if !noAck {
-		ch.unacked.push(pending{tag: tag, item: it, q: q, due: ch.getDue(q)})
-		q.watchLease(ch.getDue(q))
+		ch.unacked.push(pendingDelivery{tag: tag, item: it, q: q, due: ch.getDeadline(q)})
+		q.watchLease(ch.getDeadline(q))
 	}
 	if ch.c.s.faults.Armed() != nil && ch.loseDelivery(amqp.BasicGetOk, q, it.message) {
 		return nil
@@ -245,7 +245,7 @@ func (ch *channel) get(d *amqp.Decoder) *exception {
 		b = amqp.AppendShort(b, it.key)
 		return binary.BigEndian.AppendUint32(b, uint32(q.count))
 	})
-	props := it.outgoing(q, true)
-	ch.c.send(func(b []byte) []byte { return amqp.AppendContent(b, ch.id, props, it.body, ch.frameMax()) })
+	props := it.deliveryProperties(q, true)
+	ch.c.sendLocked(func(b []byte) []byte { return amqp.AppendContent(b, ch.id, props, it.body, ch.frameMax()) })
 	return nil
 }

@@ -51,7 +51,7 @@ func (q *queue) deadLetter(it item, reason string) {
 func (q *queue) forward(f forwarding) {
 	var targets []*queue
 	if x := q.v.exchanges[q.dlx]; x != nil {
-		targets = f.m.queues(x, []byte(f.m.key))
+		targets = f.m.targetQueues(x, []byte(f.m.key))
 	}
 	done := len(targets) > 0
 	for _, to := range targets {

@@ -7,17 +7,17 @@ import (
 	"github.com/onceline/onceline/localstack/rabbitmq/amqp"
 )
 
-// inequivalent returns the error for redeclaring an entity with a different
+// refuseInequivalent returns the error for redeclaring an entity with a different
 // property (RMQ-F-30).
-func inequivalent(arg, what, received, current string) *exception {
+func refuseInequivalent(arg, what, received, current string) *exception {
 	return refuse(amqp.PreconditionFailed, "inequivalent arg '%s' for %s: received %s but current is %s", arg, what, received, current)
 }
 
 func boolText(b bool) string { return "'" + strconv.FormatBool(b) + "'" }
 
-// equivalentArgs compares the arguments named keys. Integers are compared by
+// checkEquivalentArgs compares the arguments named keys. Integers are compared by
 // value, whatever their width; an absent queue type is classic.
-func equivalentArgs(have, want amqp.Table, what string, keys []string) *exception {
+func checkEquivalentArgs(have, want amqp.Table, what string, keys []string) *exception {
 	for _, key := range keys {
 		h, hok := have.Get(key)
 		w, wok := want.Get(key)
@@ -28,9 +28,9 @@ func equivalentArgs(have, want amqp.Table, what string, keys []string) *exceptio
 			continue
 		}
 		if hok && wok {
-			return inequivalent(key, what, fmt.Sprintf("'%v'", w), fmt.Sprintf("'%v'", h))
+			return refuseInequivalent(key, what, fmt.Sprintf("'%v'", w), fmt.Sprintf("'%v'", h))
 		}
-		return inequivalent(key, what, argText(w, wok), argText(h, hok))
+		return refuseInequivalent(key, what, argText(w, wok), argText(h, hok))
 	}
 	return nil
 }

@@ -34,9 +34,10 @@ func refuseNotFound(kind, name, vhost string) *exception {
 	return refuse(amqp.NotFound, "no %s '%s' in vhost '%s'", kind, name, vhost)
 }
 
-// undecodable returns the exception for a method whose fields can't be decoded.
-// For an unknown field type, RabbitMQ disconnects without sending an error.
-func undecodable(fields []byte, err error) *exception {
+// refuseUndecodable returns the exception for a method whose fields can't be
+// decoded. For an unknown field type, RabbitMQ disconnects without sending an
+// error.
+func refuseUndecodable(fields []byte, err error) *exception {
 	var unknown amqp.TypeError
 	if errors.As(err, &unknown) {
 		return &exception{}
@@ -44,8 +45,8 @@ func undecodable(fields []byte, err error) *exception {
 	return refuse(amqp.FrameErrorCode, "cannot decode %s", erlangBinary(fields))
 }
 
-// describe formats an unexpected frame as RabbitMQ's errors do.
-func describe(f amqp.Frame) string {
+// describeFrame formats an unexpected frame as RabbitMQ's errors do.
+func describeFrame(f amqp.Frame) string {
 	which := "all"
 	if len(f.Payload) > 16 {
 		which, f.Payload = "first 16", f.Payload[:16]

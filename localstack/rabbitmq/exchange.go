@@ -37,16 +37,16 @@ type binding struct {
 	match headerMatch // the condition, if the source is a headers exchange
 }
 
-// find returns the index of the binding that equals b, or -1.
-func (x *exchange) find(b *binding) int {
+// findBinding returns the index of the binding that equals b, or -1.
+func (x *exchange) findBinding(b *binding) int {
 	return slices.IndexFunc(x.bindings, func(o *binding) bool {
 		return o.key == b.key && o.queue == b.queue && o.to == b.to && bytes.Equal(o.raw, b.raw)
 	})
 }
 
-// add adds a binding unless it already exists.
-func (x *exchange) add(b *binding) {
-	if x.find(b) >= 0 {
+// addBinding adds a binding unless it already exists.
+func (x *exchange) addBinding(b *binding) {
+	if x.findBinding(b) >= 0 {
 		return
 	}
 	x.bindings = append(x.bindings, b)
@@ -56,9 +56,9 @@ func (x *exchange) add(b *binding) {
 	x.v.topology++
 }
 
-// drop removes the matching bindings. An auto-delete exchange is deleted with
-// its last binding.
-func (x *exchange) drop(which func(b *binding) bool) {
+// removeBindings removes the matching bindings. An auto-delete exchange is
+// deleted with its last binding.
+func (x *exchange) removeBindings(which func(b *binding) bool) {
 	before := len(x.bindings)
 	x.bindings = slices.DeleteFunc(x.bindings, func(b *binding) bool {
 		if !which(b) {
@@ -86,9 +86,9 @@ func (x *exchange) delete() {
 	delete(x.v.exchanges, x.name)
 	x.v.topology++
 	x.autoDelete = false
-	x.drop(func(*binding) bool { return true })
+	x.removeBindings(func(*binding) bool { return true })
 	for _, from := range x.v.sortedExchanges() {
-		from.drop(func(b *binding) bool { return b.to == x })
+		from.removeBindings(func(b *binding) bool { return b.to == x })
 	}
 }
 
@@ -151,14 +151,14 @@ func (ch *channel) declareExchange(x *exchange, passive bool) *exception {
 	case passive:
 		return nil
 	case old != nil:
-		return old.equivalent(x)
+		return old.checkEquivalent(x)
 	case strings.HasPrefix(x.name, "amq."):
 		return refuse(amqp.AccessRefused, "exchange name '%s' contains reserved prefix 'amq.*'", x.name)
 	}
 	if e := ch.requireForTarget("exchange", x.name, x.args, "alternate-exchange"); e != nil {
 		return e
 	}
-	if ae, ok := slices.Concat(x.args, x.v.policy(x.name, "exchanges")).Get("alternate-exchange"); ok {
+	if ae, ok := slices.Concat(x.args, x.v.matchingPolicy(x.name, "exchanges")).Get("alternate-exchange"); ok {
 		if x.alternate, ok = ae.(string); !ok {
 			return refuse(amqp.PreconditionFailed, "invalid type '%s' for arg 'alternate-exchange' in exchange '%s' in vhost '%s'", typeName(ae), x.name, x.v.name)
 		}
@@ -172,21 +172,21 @@ func refuseDefaultExchange() *exception {
 	return refuse(amqp.AccessRefused, "operation not permitted on the default exchange")
 }
 
-// equivalent returns an exception if declaration o differs from the existing
+// checkEquivalent returns an exception if declaration o differs from the existing
 // exchange.
-func (x *exchange) equivalent(o *exchange) *exception {
+func (x *exchange) checkEquivalent(o *exchange) *exception {
 	what := "exchange '" + x.name + "' in vhost '" + x.v.name + "'"
 	switch {
 	case x.kind != o.kind:
-		return inequivalent("type", what, "'"+o.kind+"'", "'"+x.kind+"'")
+		return refuseInequivalent("type", what, "'"+o.kind+"'", "'"+x.kind+"'")
 	case x.durable != o.durable:
-		return inequivalent("durable", what, boolText(o.durable), boolText(x.durable))
+		return refuseInequivalent("durable", what, boolText(o.durable), boolText(x.durable))
 	case x.autoDelete != o.autoDelete:
-		return inequivalent("auto_delete", what, boolText(o.autoDelete), boolText(x.autoDelete))
+		return refuseInequivalent("auto_delete", what, boolText(o.autoDelete), boolText(x.autoDelete))
 	case x.internal != o.internal:
-		return inequivalent("internal", what, boolText(o.internal), boolText(x.internal))
+		return refuseInequivalent("internal", what, boolText(o.internal), boolText(x.internal))
 	}
-	return equivalentArgs(x.args, o.args, what, []string{"alternate-exchange"})
+	return checkEquivalentArgs(x.args, o.args, what, []string{"alternate-exchange"})
 }
 
 func (ch *channel) exchangeDelete(d *amqp.Decoder) *exception {
@@ -264,16 +264,16 @@ func (ch *channel) bind(x *exchange, b *binding, add bool, from, kind, to string
 	case !found:
 		return refuseNotFound(kind, to, v.name)
 	case !add:
-		if i := x.find(b); i >= 0 {
+		if i := x.findBinding(b); i >= 0 {
 			old := x.bindings[i]
-			x.drop(func(o *binding) bool { return o == old })
+			x.removeBindings(func(o *binding) bool { return o == old })
 		}
 		return nil
 	}
 	if x.kind == "headers" && b.match.bad != "" {
 		return refuse(amqp.PreconditionFailed, "%s", b.match.bad)
 	}
-	x.add(b)
+	x.addBinding(b)
 	return nil
 }
 

@@ -94,7 +94,7 @@ func (q *queue) expireHead() {
 		q.expiry = nil
 		q.expiryAt = 0
 		if !q.deleted {
-			q.pump()
+			q.deliverReady()
 		}
 	})
 }

@@ -43,7 +43,7 @@ func hasResponse(m amqp.Method) bool {
 func (ch *channel) methodUnderFault(m amqp.Method, payload []byte) *exception {
 	d := amqp.NewDecoder(payload)
 	d.Uint32()
-	names := ch.entities(m, d)
+	names := ch.entityNames(m, d)
 	inj := ch.c.matchFault(hasResponse(m), faultClasses(m), m.String(), func(name string) bool { return slices.Contains(names, name) })
 	if inj == nil {
 		return ch.handleMethod(m, payload)
@@ -89,7 +89,7 @@ func (ch *channel) injectFault(inj *fault.Injection, m amqp.Method, apply func()
 		ch.delayRequest(inj, apply)
 		return nil
 	case fault.Cut:
-		ch.c.cut()
+		ch.c.cutLocked()
 		return nil
 	case fault.Error:
 		e = refuse(faultCode(f), "injected fault")
@@ -99,7 +99,7 @@ func (ch *channel) injectFault(inj *fault.Injection, m amqp.Method, apply func()
 		if e != nil {
 			ch.fail(e)
 		}
-		ch.c.closeAfterFlush()
+		ch.c.closeAfterFlushLocked()
 		return nil
 	}
 	return e
@@ -111,10 +111,10 @@ func faultCode(f fault.Fault) int {
 	return cmp.Or(fault.Codes{Throttled: 506, Denied: amqp.AccessRefused, Unavailable: amqp.ConnectionForced}.For(f), amqp.InternalError)
 }
 
-// closeAfterFlush closes the connection after writing its pending output.
-func (c *conn) closeAfterFlush() {
-	c.flushConfirms()
-	c.teardown()
+// closeAfterFlushLocked closes the connection after writing its pending output.
+func (c *conn) closeAfterFlushLocked() {
+	c.flushConfirmsLocked()
+	c.teardownLocked()
 	c.state = ended
 	c.out.shutdown()
 }
@@ -136,7 +136,7 @@ func (ch *channel) delayRequest(inj *fault.Injection, apply func() *exception) {
 				ch.fail(e)
 			}
 			if inj.Fault().Cut {
-				ch.c.closeAfterFlush()
+				ch.c.closeAfterFlushLocked()
 				return
 			}
 			for !ch.held && len(ch.delayedFrames) > 0 {
@@ -144,7 +144,7 @@ func (ch *channel) delayRequest(inj *fault.Injection, apply func() *exception) {
 				ch.delayedFrames = ch.delayedFrames[1:]
 				ch.handleFrame(f)
 			}
-			ch.c.flushConfirms()
+			ch.c.flushConfirmsLocked()
 		})
 	})
 }
@@ -158,14 +158,14 @@ func (ch *channel) publishUnderFault(m *message, mandatory, immediate bool, size
 			return true
 		}
 		if x := ch.c.vhost.exchanges[m.exchange]; x != nil && queues == nil {
-			queues = m.queues(x, []byte(m.key))
+			queues = m.targetQueues(x, []byte(m.key))
 		}
 		return slices.ContainsFunc(queues, func(q *queue) bool { return q.name == name })
 	}
 	api := amqp.BasicPublish.String()
 	inj := ch.c.matchFault(ch.confirms.on, fault.Publish.Ops(), api, concerns)
 	if inj == nil {
-		return ch.accept(m, mandatory, immediate, size, nil)
+		return ch.acceptPublish(m, mandatory, immediate, size, nil)
 	}
 	f := inj.Fault()
 	var e *exception
@@ -176,7 +176,7 @@ func (ch *channel) publishUnderFault(m *message, mandatory, immediate bool, size
 			ch.confirms.next++
 		}
 	case fault.LoseResponse:
-		if e = ch.accept(m, mandatory, immediate, size, inj); e != nil {
+		if e = ch.acceptPublish(m, mandatory, immediate, size, inj); e != nil {
 			inj.Answered(false)
 		}
 	case fault.Error:
@@ -187,13 +187,13 @@ func (ch *channel) publishUnderFault(m *message, mandatory, immediate bool, size
 		}
 		e = refuse(faultCode(f), "injected fault")
 	default:
-		return ch.injectFault(inj, amqp.BasicPublish, func() *exception { return ch.accept(m, mandatory, immediate, size, nil) })
+		return ch.injectFault(inj, amqp.BasicPublish, func() *exception { return ch.acceptPublish(m, mandatory, immediate, size, nil) })
 	}
 	if f.Cut {
 		if e != nil && f.Kind == fault.Error {
 			ch.fail(e)
 		}
-		ch.c.closeAfterFlush()
+		ch.c.closeAfterFlushLocked()
 		return nil
 	}
 	return e
@@ -223,9 +223,9 @@ func (ch *channel) loseDelivery(m amqp.Method, q *queue, msg *message) bool {
 	return true
 }
 
-// injectFault injects a fault into a connection-level request. apply executes the
-// request.
-func (c *conn) injectFault(inj *fault.Injection, apply func()) {
+// injectFaultLocked injects a fault into a connection-level request. apply
+// executes the request.
+func (c *conn) injectFaultLocked(inj *fault.Injection, apply func()) {
 	f := inj.Fault()
 	switch f.Kind {
 	case fault.LoseResponse:
@@ -241,23 +241,23 @@ func (c *conn) injectFault(inj *fault.Injection, apply func()) {
 					inj.Answered(true)
 				}
 				if f.Cut {
-					c.cut()
+					c.cutLocked()
 				}
 			})
 		})
 		return
 	case fault.Cut:
-		c.cut()
+		c.cutLocked()
 		return
 	case fault.Error:
 		if e := refuse(faultCode(f), "injected fault"); c.state < opening {
-			c.sendClose(e)
-			c.closeAfterFlush()
+			c.sendCloseLocked(e)
+			c.closeAfterFlushLocked()
 		} else {
-			c.fail(e)
+			c.failLocked(e)
 		}
 	}
 	if f.Cut {
-		c.closeAfterFlush()
+		c.closeAfterFlushLocked()
 	}
 }

@@ -10,12 +10,12 @@ import (
 	"github.com/onceline/onceline/localstack/rabbitmq/amqp"
 )
 
-// greet responds to the client's protocol header with connection.start. If the
-// header is not that of AMQP 0-9-1, it sends the right header and ends the
-// connection.
-func (c *conn) greet(header [8]byte) {
+// greetLocked responds to the client's protocol header with connection.start.
+// If the header is not that of AMQP 0-9-1, it sends the right header and ends
+// the connection.
+func (c *conn) greetLocked(header [8]byte) {
 	if header != amqp.Protocol {
-		c.send(func(b []byte) []byte { return append(b, amqp.Protocol[:]...) })
+		c.sendLocked(func(b []byte) []byte { return append(b, amqp.Protocol[:]...) })
 		c.state = ended
 		return
 	}
@@ -39,7 +39,7 @@ func (c *conn) greet(header [8]byte) {
 		{Name: "product", Value: "RabbitMQ"},
 		{Name: "version", Value: version},
 	}
-	c.sendMethod(0, amqp.ConnectionStart, func(b []byte) []byte {
+	c.sendMethodLocked(0, amqp.ConnectionStart, func(b []byte) []byte {
 		b = append(b, 0, 9)
 		b = properties.Append(b)
 		b = amqp.AppendLong(b, c.mechanisms())
@@ -50,14 +50,15 @@ func (c *conn) greet(header [8]byte) {
 // mechanisms lists the SASL mechanisms. It includes EXTERNAL if the peer
 // presented a verified certificate.
 func (c *conn) mechanisms() string {
-	if c.certificate() != "" {
+	if c.certificateName() != "" {
 		return "PLAIN AMQPLAIN EXTERNAL"
 	}
 	return "PLAIN AMQPLAIN"
 }
 
-// certificate returns the common name of the peer's verified certificate, or "".
-func (c *conn) certificate() string {
+// certificateName returns the common name of the peer's verified certificate,
+// or "".
+func (c *conn) certificateName() string {
 	t, ok := c.nc.(*tls.Conn)
 	if !ok {
 		return ""
@@ -69,22 +70,22 @@ func (c *conn) certificate() string {
 	return chains[0][0].Subject.CommonName
 }
 
-// handshake executes a method of the connection class, such as connection.open
-// or connection.close.
-func (c *conn) handshake(m amqp.Method, d *amqp.Decoder) *exception {
+// dispatchLocked executes a method of the connection class, such as
+// connection.open or connection.close.
+func (c *conn) dispatchLocked(m amqp.Method, d *amqp.Decoder) *exception {
 	switch {
 	case m == amqp.ConnectionClose:
-		c.teardown()
-		c.sendMethod(0, amqp.ConnectionCloseOk, nil)
-		c.awaitClientClose()
+		c.teardownLocked()
+		c.sendMethodLocked(0, amqp.ConnectionCloseOk, nil)
+		c.awaitClientCloseLocked()
 	case m == amqp.ConnectionStartOk && c.state == starting:
-		return c.startOk(d)
+		return c.handleStartOkLocked(d)
 	case m == amqp.ConnectionTuneOk && c.state == tuning:
-		return c.tuneOk(d)
+		return c.handleTuneOkLocked(d)
 	case m == amqp.ConnectionOpen && c.state == opening:
-		return c.open(string(d.Short()))
+		return c.openVHostLocked(string(d.Short()))
 	case m == amqp.ConnectionUpdateSecret && c.state == running:
-		c.sendMethod(0, amqp.ConnectionUpdateSecretOk, nil)
+		c.sendMethodLocked(0, amqp.ConnectionUpdateSecretOk, nil)
 	default:
 		return refuse(amqp.ChannelError, "unexpected method in connection state %s", c.state)
 	}
@@ -96,7 +97,7 @@ func (s connState) String() string {
 	return [...]string{"handshake", "starting", "tuning", "opening", "running", "closing", "closed"}[s]
 }
 
-func (c *conn) startOk(d *amqp.Decoder) *exception {
+func (c *conn) handleStartOkLocked(d *amqp.Decoder) *exception {
 	properties := d.Table()
 	mechanism := string(d.Short())
 	response := d.Long()
@@ -126,16 +127,16 @@ func (c *conn) startOk(d *amqp.Decoder) *exception {
 		c.user = u
 		ok = err == nil && uok && pok && c.s.Authenticate(u, p)
 	case "EXTERNAL":
-		c.user = c.certificate()
-		ok = c.user != "" && c.s.user(c.user) != nil
+		c.user = c.certificateName()
+		ok = c.user != "" && c.s.findUser(c.user) != nil
 	default:
 		return refuse(amqp.CommandInvalid, "unknown authentication mechanism '%s'", mechanism)
 	}
 	if !ok {
-		return c.refuseLogin(mechanism)
+		return c.refuseLoginLocked(mechanism)
 	}
 	c.state = tuning
-	c.sendMethod(0, amqp.ConnectionTune, func(b []byte) []byte {
+	c.sendMethodLocked(0, amqp.ConnectionTune, func(b []byte) []byte {
 		b = binary.BigEndian.AppendUint16(b, c.s.channelMax)
 		b = binary.BigEndian.AppendUint32(b, uint32(c.s.settings.frameMax))
 		return binary.BigEndian.AppendUint16(b, c.s.heartbeat)
@@ -143,17 +144,17 @@ func (c *conn) startOk(d *amqp.Decoder) *exception {
 	return nil
 }
 
-// refuseLogin disconnects the client. It first sends connection.close with the
-// reason, if the client supports that.
-func (c *conn) refuseLogin(mechanism string) *exception {
+// refuseLoginLocked disconnects the client. It first sends connection.close
+// with the reason, if the client supports that.
+func (c *conn) refuseLoginLocked(mechanism string) *exception {
 	if c.canRefuse {
-		c.sendClose(refuse(amqp.AccessRefused, "Login was refused using authentication mechanism %s. "+
+		c.sendCloseLocked(refuse(amqp.AccessRefused, "Login was refused using authentication mechanism %s. "+
 			"For details see the broker logfile.", mechanism))
 	}
 	return &exception{}
 }
 
-func (c *conn) tuneOk(d *amqp.Decoder) *exception {
+func (c *conn) handleTuneOkLocked(d *amqp.Decoder) *exception {
 	channels, frame, heartbeat := int(d.Uint16()), int(d.Uint32()), d.Uint16()
 	limit := c.s.settings.frameMax
 	switch {
@@ -168,11 +169,11 @@ func (c *conn) tuneOk(d *amqp.Decoder) *exception {
 	}
 	c.frameMax, c.channelMax = frame, channels
 	c.state = opening
-	c.startHeartbeats(time.Duration(heartbeat) * time.Second)
+	c.startHeartbeatsLocked(time.Duration(heartbeat) * time.Second)
 	return nil
 }
 
-func (c *conn) open(name string) *exception {
+func (c *conn) openVHostLocked(name string) *exception {
 	v := c.s.vhosts[name]
 	switch {
 	case v == nil:
@@ -182,7 +183,7 @@ func (c *conn) open(name string) *exception {
 	}
 	c.vhost = v
 	c.state = running
-	c.sendMethod(0, amqp.ConnectionOpenOk, func(b []byte) []byte { return append(b, 0) })
+	c.sendMethodLocked(0, amqp.ConnectionOpenOk, func(b []byte) []byte { return append(b, 0) })
 	return nil
 }
 

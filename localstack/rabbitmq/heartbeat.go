@@ -21,7 +21,7 @@ type heartbeater struct {
 	silent  int // the number of consecutive half intervals in which nothing was read
 }
 
-func (c *conn) startHeartbeats(interval time.Duration) {
+func (c *conn) startHeartbeatsLocked(interval time.Duration) {
 	if interval <= 0 {
 		return
 	}

@@ -93,8 +93,8 @@ func (m *message) readRoutes(p *amqp.Properties) *exception {
 	if err != nil {
 		return nil // pass malformed headers on unchanged
 	}
-	if m.cc, err = routes(headers, "CC"); err == nil {
-		m.bcc, err = routes(headers, "BCC")
+	if m.cc, err = headerRoutingKeys(headers, "CC"); err == nil {
+		m.bcc, err = headerRoutingKeys(headers, "BCC")
 	}
 	if err != nil {
 		return refuse(amqp.PreconditionFailed, "invalid message: %s", err)
@@ -106,7 +106,7 @@ func (m *message) readRoutes(p *amqp.Properties) *exception {
 	return nil
 }
 
-func routes(headers amqp.Table, name string) ([]string, error) {
+func headerRoutingKeys(headers amqp.Table, name string) ([]string, error) {
 	v, ok := headers.Get(name)
 	if !ok {
 		return nil, nil
@@ -134,8 +134,8 @@ func (m *message) headers() amqp.Table {
 	return t
 }
 
-// queues returns the queues to which exchange x routes the message.
-func (m *message) queues(x *exchange, key []byte) []*queue {
+// targetQueues returns the queues to which exchange x routes the message.
+func (m *message) targetQueues(x *exchange, key []byte) []*queue {
 	found := x.route(key, m.headers)
 	if len(m.cc)+len(m.bcc) == 0 {
 		return found
@@ -160,10 +160,10 @@ func (m *message) queues(x *exchange, key []byte) []*queue {
 // size returns the body size, which counts towards a queue's byte limit.
 func (m *message) size() int64 { return int64(len(m.body)) }
 
-// outgoing returns the encoded properties for a delivery, with a quorum queue's
-// delivery counts and the x-death history added. fetched is true for basic.get,
-// for which V3 adds the count even if it is 0 (RMQ-F-16).
-func (it *item) outgoing(q *queue, fetched bool) []byte {
+// deliveryProperties returns the encoded properties for a delivery, with a
+// quorum queue's delivery counts and the x-death history added. fetched is true
+// for basic.get, for which V3 adds the count even if it is 0 (RMQ-F-16).
+func (it *item) deliveryProperties(q *queue, fetched bool) []byte {
 	old := q.v.s.release == V3
 	counts := q.quorum && (it.acquired > 0 || old && fetched)
 	if !counts && it.deaths == nil {

@@ -108,9 +108,9 @@ func (o *output) closeIfShut() {
 	}
 }
 
-// write is the writer goroutine. Each time it is woken, it writes the buffer to
-// the connection.
-func (o *output) write() {
+// writeLoop is the writer goroutine. Each time it is woken, it writes the
+// buffer to the connection.
+func (o *output) writeLoop() {
 	defer close(o.done)
 	for range o.wakeup {
 		for {
@@ -130,16 +130,16 @@ func (o *output) write() {
 					return
 				}
 			}
-			if !o.written(b) {
+			if !o.finishWrite(b) {
 				break
 			}
 		}
 	}
 }
 
-// written recycles the written buffer and reports whether the writer has more
+// finishWrite recycles the written buffer and reports whether the writer has more
 // to do.
-func (o *output) written(b []byte) bool {
+func (o *output) finishWrite(b []byte) bool {
 	o.mu.Lock()
 	if cap(b) <= 2*highWater {
 		o.spare = b[:0]

@@ -55,8 +55,8 @@ func (s *Server) changeUser(name string, change func(*User)) error {
 	return fmt.Errorf("rabbitmq: no user %q", name)
 }
 
-// user returns a copy of the named user, or nil if there is no such user.
-func (s *Server) user(name string) *User {
+// findUser returns a copy of the named user, or nil if there is no such user.
+func (s *Server) findUser(name string) *User {
 	s.accounts.RLock()
 	defer s.accounts.RUnlock()
 	for _, u := range s.users {

@@ -29,10 +29,10 @@ func WithPolicies(policies ...Policy) Option {
 	return func(s *settings) { s.policies = append(s.policies, policies...) }
 }
 
-// policy returns the definition of the highest-priority policy that matches the
-// named queue or exchange, or nil. kinds lists the ApplyTo values that cover
-// the entity, in addition to "all".
-func (v *vhost) policy(name string, kinds ...string) amqp.Table {
+// matchingPolicy returns the definition of the highest-priority policy that
+// matches the named queue or exchange, or nil. kinds lists the ApplyTo values
+// that cover the entity, in addition to "all".
+func (v *vhost) matchingPolicy(name string, kinds ...string) amqp.Table {
 	var best *Policy
 	for i, p := range v.s.policies {
 		if p.VHost == v.name && (p.ApplyTo == "all" || slices.Contains(kinds, p.ApplyTo)) && p.Pattern.MatchString(name) &&
@@ -59,7 +59,7 @@ func (q *queue) readArgsAndPolicy(s *Server) *exception {
 	}
 	defer func() { q.args = declared }()
 	q.args = slices.Clone(declared)
-	for _, f := range q.v.policy(q.name, "queues", kind) {
+	for _, f := range q.v.matchingPolicy(q.name, "queues", kind) {
 		f.Name = "x-" + f.Name
 		i := slices.IndexFunc(q.args, func(a amqp.Field) bool { return a.Name == f.Name })
 		switch {

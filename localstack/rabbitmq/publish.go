@@ -42,7 +42,7 @@ func (ch *channel) beginPublish(d *amqp.Decoder) *exception {
 	exchange, key := d.Short(), d.Short()
 	mandatory, immediate := d.Bit(), d.Bit()
 	if d.Err() != nil {
-		e := undecodable(fields, d.Err())
+		e := refuseUndecodable(fields, d.Err())
 		e.method = amqp.BasicPublish
 		return e
 	}
@@ -57,7 +57,7 @@ func (ch *channel) beginPublish(d *amqp.Decoder) *exception {
 	return nil
 }
 
-func (ch *channel) headerFrame(payload []byte) *exception {
+func (ch *channel) handleHeaderFrame(payload []byte) *exception {
 	p := &ch.publish
 	if p.stage != wantHeader {
 		if p.stage == wantBody {
@@ -87,10 +87,10 @@ func (ch *channel) headerFrame(payload []byte) *exception {
 	return nil
 }
 
-// bodyFrame adds a part of the body. The buffer grows with the bytes received,
-// not with the announced size. Bytes of an oversized message are counted but
-// not stored.
-func (ch *channel) bodyFrame(payload []byte) *exception {
+// handleBodyFrame adds a part of the body. The buffer grows with the bytes
+// received, not with the announced size. Bytes of an oversized message are
+// counted but not stored.
+func (ch *channel) handleBodyFrame(payload []byte) *exception {
 	p := &ch.publish
 	switch {
 	case p.stage == wantHeader:
@@ -130,7 +130,7 @@ func (ch *channel) finishPublish() *exception {
 	if ch.c.s.faults.Armed() != nil {
 		e = ch.publishUnderFault(m, p.mandatory, p.immediate, p.size)
 	} else {
-		e = ch.accept(m, p.mandatory, p.immediate, p.size, nil)
+		e = ch.acceptPublish(m, p.mandatory, p.immediate, p.size, nil)
 	}
 	if e != nil && e.code != amqp.InternalError {
 		e.method = amqp.BasicPublish
@@ -138,9 +138,9 @@ func (ch *channel) finishPublish() *exception {
 	return e
 }
 
-// accept validates, routes and confirms a published message. lost is the
+// acceptPublish validates, routes and confirms a published message. lost is the
 // LoseResponse fault that drops the confirm and any return, or nil.
-func (ch *channel) accept(m *message, mandatory, immediate bool, size uint64, lost *fault.Injection) *exception {
+func (ch *channel) acceptPublish(m *message, mandatory, immediate bool, size uint64, lost *fault.Injection) *exception {
 	if limit := uint64(ch.c.s.maxMessage); size > limit {
 		return refuse(amqp.PreconditionFailed, "message size %d is larger than configured max size %d", size, limit)
 	}
@@ -171,7 +171,7 @@ func (ch *channel) accept(m *message, mandatory, immediate bool, size uint64, lo
 		return e
 	}
 	if ch.tx != nil {
-		ch.tx.published = append(ch.tx.published, outgoing{m, x, mandatory})
+		ch.tx.published = append(ch.tx.published, txPublish{m, x, mandatory})
 		return nil
 	}
 	var seq uint64
@@ -194,7 +194,7 @@ func (ch *channel) accept(m *message, mandatory, immediate bool, size uint64, lo
 // it (RMQ-F-05). An unroutable message is still confirmed, and is also returned
 // if it is mandatory (RMQ-F-04).
 func (ch *channel) route(m *message, x *exchange, mandatory, confirmed bool) bool {
-	queues := m.queues(x, []byte(m.key))
+	queues := m.targetQueues(x, []byte(m.key))
 	if len(queues) == 0 && mandatory {
 		ch.returnMessage(m)
 	}
@@ -212,14 +212,14 @@ func (ch *channel) returnMessage(m *message) {
 		b = amqp.AppendShort(b, m.exchange)
 		return amqp.AppendShort(b, m.key)
 	})
-	ch.c.send(func(b []byte) []byte { return amqp.AppendContent(b, ch.id, m.props, m.body, ch.frameMax()) })
+	ch.c.sendLocked(func(b []byte) []byte { return amqp.AppendContent(b, ch.id, m.props, m.body, ch.frameMax()) })
 }
 
 // enqueue adds a message. It returns false if the queue is full and rejects it.
 func (q *queue) enqueue(m *message, confirmed bool) bool {
 	if q.stream {
 		q.log.Append(encodeRecord(q, m))
-		q.pump()
+		q.deliverReady()
 		return true
 	}
 	if q.refuses(m) {
@@ -235,7 +235,7 @@ func (q *queue) enqueue(m *message, confirmed bool) bool {
 		}
 	}
 	q.push(it)
-	q.pump()
+	q.deliverReady()
 	q.enforceLimits()
 	return true
 }

@@ -134,10 +134,11 @@ func (q *queue) purge() int {
 	return n
 }
 
-// pump delivers messages until the queue is empty or no consumer is ready.
-func (q *queue) pump() {
+// deliverReady delivers messages until the queue is empty or no consumer is
+// ready.
+func (q *queue) deliverReady() {
 	if q.stream {
-		q.pumpStream()
+		q.deliverFromStream()
 		return
 	}
 	for q.count > 0 && len(q.consumers) > 0 && !q.deleted {
@@ -198,13 +199,13 @@ func (q *queue) addConsumer(c *consumer) {
 		i = len(q.consumers)
 	}
 	q.consumers = slices.Insert(q.consumers, i, c)
-	q.activate()
+	q.chooseActiveConsumer()
 }
 
-// activate chooses the single active consumer if there is none: the oldest
-// consumer with the highest priority (RMQ-F-21). On a quorum queue, a consumer
-// with a higher priority takes over.
-func (q *queue) activate() {
+// chooseActiveConsumer chooses the single active consumer if there is none: the
+// oldest consumer with the highest priority (RMQ-F-21). On a quorum queue, a
+// consumer with a higher priority takes over.
+func (q *queue) chooseActiveConsumer() {
 	if !q.singleActive {
 		return
 	}
@@ -224,7 +225,7 @@ func (q *queue) removeConsumer(c *consumer) {
 	c.removed = true
 	if q.active == c {
 		q.active = nil
-		q.activate()
+		q.chooseActiveConsumer()
 	}
 }
 
@@ -267,7 +268,7 @@ func (q *queue) consumerGone() {
 	if q.v.s.release == V3 && q.singleActive && !q.quorum {
 		return // the next consumer receives nothing until the queue's next event
 	}
-	q.pump()
+	q.deliverReady()
 }
 
 // delete removes the queue with its bindings and messages, and cancels its
@@ -287,7 +288,7 @@ func (q *queue) delete() {
 	}
 	q.v.topology++
 	for _, x := range q.v.sortedExchanges() {
-		x.drop(func(b *binding) bool { return b.queue == q })
+		x.removeBindings(func(b *binding) bool { return b.queue == q })
 	}
 	for _, c := range slices.Clone(q.consumers) {
 		c.ch.removeConsumer(c)
@@ -308,11 +309,11 @@ func (q *queue) stopTimers() {
 }
 
 // now returns the time of the current turn, in Unix nanoseconds.
-func (q *queue) now() int64 { return q.v.s.now() }
+func (q *queue) now() int64 { return q.v.s.nowLocked() }
 
 // after returns the time ms milliseconds from now, in Unix nanoseconds.
 func (q *queue) after(ms int64) int64 { return q.now() + min(ms, maxExpiry)*int64(time.Millisecond) }
 
-// text returns the queue's name and virtual host as RabbitMQ's errors print
+// errorName returns the queue's name and virtual host as RabbitMQ's errors print
 // them.
-func (q *queue) text() string { return "queue '" + q.name + "' in vhost '" + q.v.name + "'" }
+func (q *queue) errorName() string { return "queue '" + q.name + "' in vhost '" + q.v.name + "'" }

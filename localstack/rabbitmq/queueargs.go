@@ -88,23 +88,23 @@ func (q *queue) readArgs(s *Server) *exception {
 	}
 	if v, ok := q.args.Get("x-dead-letter-exchange"); ok {
 		if q.dlx, q.deadLetters = v.(string); !q.deadLetters {
-			return refuse(amqp.PreconditionFailed, "invalid type '%s' for arg 'x-dead-letter-exchange' in %s", typeName(v), q.text())
+			return refuse(amqp.PreconditionFailed, "invalid type '%s' for arg 'x-dead-letter-exchange' in %s", typeName(v), q.errorName())
 		}
 	}
 	known := q.knownArgs()
 	for _, f := range q.args {
 		if !slices.Contains(known, f.Name) {
 			if slices.Contains(classicArgs, f.Name) || slices.Contains(quorumArgs, f.Name) || slices.Contains(streamArgs, f.Name) {
-				return refuse(amqp.PreconditionFailed, "invalid arg '%s' for %s of queue type %s", f.Name, q.text(), q.kind())
+				return refuse(amqp.PreconditionFailed, "invalid arg '%s' for %s of queue type %s", f.Name, q.errorName(), q.kind())
 			}
 			continue
 		}
 		if reason := q.readArg(f.Name, f.Value); reason != "" {
-			return refuse(amqp.PreconditionFailed, "invalid arg '%s' for %s: %s", f.Name, q.text(), reason)
+			return refuse(amqp.PreconditionFailed, "invalid arg '%s' for %s: %s", f.Name, q.errorName(), reason)
 		}
 	}
 	if q.hasDLXKey && !q.deadLetters {
-		return refuse(amqp.PreconditionFailed, "invalid arg 'x-dead-letter-routing-key' for %s: routing_key_but_no_dlx_defined", q.text())
+		return refuse(amqp.PreconditionFailed, "invalid arg 'x-dead-letter-routing-key' for %s: routing_key_but_no_dlx_defined", q.errorName())
 	}
 	q.levels = make([]deque[item], q.priorities)
 	return nil
@@ -118,26 +118,26 @@ const defaultDeliveryLimit = 20
 func (q *queue) readArg(name string, v any) (reason string) {
 	switch name {
 	case "x-max-length":
-		q.maxLength, reason = number(v, math.MaxInt64)
+		q.maxLength, reason = readIntArg(v, math.MaxInt64)
 	case "x-max-length-bytes":
-		q.maxBytes, reason = number(v, math.MaxInt64)
+		q.maxBytes, reason = readIntArg(v, math.MaxInt64)
 	case "x-message-ttl":
-		q.messageTTL, reason = number(v, maxExpiry)
+		q.messageTTL, reason = readIntArg(v, maxExpiry)
 	case "x-expires":
 		var ms int64
-		if ms, reason = number(v, maxExpiry); reason == "" && ms == 0 {
+		if ms, reason = readIntArg(v, maxExpiry); reason == "" && ms == 0 {
 			reason = "{value_zero,0}"
 		}
 		q.expires = time.Duration(ms) * time.Millisecond
 	case "x-max-priority":
 		var n int64
-		n, reason = number(v, math.MaxInt64)
+		n, reason = readIntArg(v, math.MaxInt64)
 		if reason == "" && n > 255 {
 			reason = fmt.Sprintf("{max_value_exceeded,%d}", n)
 		}
 		q.priorities = int(min(n, maxLevel)) + 1
 	case "x-consumer-timeout":
-		q.consumerTimeout, reason = number(v, math.MaxInt64)
+		q.consumerTimeout, reason = readIntArg(v, math.MaxInt64)
 	case "x-delivery-limit":
 		n, ok := amqp.Int(v)
 		if !ok {
@@ -199,8 +199,8 @@ func notInteger(v any) string {
 	return fmt.Sprintf("\"expected integer, got %s\"", typeName(v))
 }
 
-// number reads an integer in the range [0, most].
-func number(v any, most int64) (n int64, reason string) {
+// readIntArg reads an integer in the range [0, most].
+func readIntArg(v any, most int64) (n int64, reason string) {
 	n, ok := amqp.Int(v)
 	switch {
 	case !ok:
@@ -213,14 +213,14 @@ func number(v any, most int64) (n int64, reason string) {
 	return n, ""
 }
 
-// equivalent returns an exception if declaration o differs from the existing
+// checkEquivalent returns an exception if declaration o differs from the existing
 // queue.
-func (q *queue) equivalent(o *queue) *exception {
+func (q *queue) checkEquivalent(o *queue) *exception {
 	switch {
 	case q.durable != o.durable:
-		return inequivalent("durable", q.text(), boolText(o.durable), boolText(q.durable))
+		return refuseInequivalent("durable", q.errorName(), boolText(o.durable), boolText(q.durable))
 	case q.autoDelete != o.autoDelete:
-		return inequivalent("auto_delete", q.text(), boolText(o.autoDelete), boolText(q.autoDelete))
+		return refuseInequivalent("auto_delete", q.errorName(), boolText(o.autoDelete), boolText(q.autoDelete))
 	}
 	keys := slices.Clone(q.knownArgs())
 	slices.SortFunc(keys, func(a, b string) int { // report a different queue type first
@@ -232,5 +232,5 @@ func (q *queue) equivalent(o *queue) *exception {
 		}
 		return strings.Compare(a, b)
 	})
-	return equivalentArgs(q.args, o.args, q.text(), keys)
+	return checkEquivalentArgs(q.args, o.args, q.errorName(), keys)
 }

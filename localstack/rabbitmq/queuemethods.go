@@ -8,10 +8,10 @@ import (
 	"github.com/onceline/onceline/localstack/rabbitmq/amqp"
 )
 
-// lookup returns the named queue, after checking that the user has the given
+// lookupQueue returns the named queue, after checking that the user has the given
 // permission and that no other connection owns the queue. The name "" means the
 // queue that the channel declared last.
-func (ch *channel) lookup(name, permission string) (*queue, *exception) {
+func (ch *channel) lookupQueue(name, permission string) (*queue, *exception) {
 	if name == "" {
 		if name = ch.lastQueue; name == "" {
 			return nil, refuse(amqp.NotFound, "no previously declared queue")
@@ -24,12 +24,12 @@ func (ch *channel) lookup(name, permission string) (*queue, *exception) {
 	if q == nil {
 		return nil, refuseNotFound("queue", name, ch.c.vhost.name)
 	}
-	return q, q.exclusiveAccess(ch.c)
+	return q, q.checkExclusiveAccess(ch.c)
 }
 
-// exclusiveAccess returns an exception if the queue is exclusive to a
+// checkExclusiveAccess returns an exception if the queue is exclusive to a
 // connection other than c.
-func (q *queue) exclusiveAccess(c *conn) *exception {
+func (q *queue) checkExclusiveAccess(c *conn) *exception {
 	if q.owner == nil || q.owner == c {
 		return nil
 	}
@@ -37,7 +37,7 @@ func (q *queue) exclusiveAccess(c *conn) *exception {
 }
 
 func refuseLocked(q *queue) *exception {
-	return refuse(amqp.ResourceLocked, "cannot obtain exclusive access to locked %s. It could be originally declared on another connection or the exclusive property value does not match that of the original declaration.", q.text())
+	return refuse(amqp.ResourceLocked, "cannot obtain exclusive access to locked %s. It could be originally declared on another connection or the exclusive property value does not match that of the original declaration.", q.errorName())
 }
 
 func (ch *channel) queueDeclare(d *amqp.Decoder) *exception {
@@ -59,8 +59,8 @@ func (ch *channel) queueDeclare(d *amqp.Decoder) *exception {
 		if q = ch.c.vhost.queues[name]; q == nil {
 			return refuseNotFound("queue", name, ch.c.vhost.name)
 		}
-		q.pump() // don't count expired messages whose timer hasn't fired yet
-		e = q.exclusiveAccess(ch.c)
+		q.deliverReady() // don't count expired messages whose timer hasn't fired yet
+		e = q.checkExclusiveAccess(ch.c)
 	} else {
 		// Exclusive queues are never durable, even if the client requests it.
 		want := &queue{v: ch.c.vhost, name: name, durable: durable && !exclusive, autoDelete: autoDelete, args: args}
@@ -93,7 +93,7 @@ func (ch *channel) declare(want *queue, durable bool) (*queue, *exception) {
 	case want.name == "" && (want.quorum || want.stream):
 		return nil, refuse(amqp.PreconditionFailed, "Cannot declare a server-named queue for type %s", want.kind())
 	case want.name == "":
-		want.name = s.newName("amq.gen-")
+		want.name = s.newNameLocked("amq.gen-")
 	case strings.HasPrefix(want.name, "amq."):
 		if want.v.queues[want.name] == nil {
 			return nil, refuse(amqp.AccessRefused, "queue name '%s' contains reserved prefix 'amq.*'", want.name)
@@ -106,9 +106,9 @@ func (ch *channel) declare(want *queue, durable bool) (*queue, *exception) {
 		if old.owner != want.owner {
 			return nil, refuseLocked(old)
 		}
-		old.pump()
+		old.deliverReady()
 		old.touch()
-		return old, old.equivalent(want)
+		return old, old.checkEquivalent(want)
 	}
 	if e := ch.requireForTarget("queue", want.name, want.args, "x-dead-letter-exchange"); e != nil {
 		return nil, e
@@ -133,7 +133,7 @@ func (ch *channel) declare(want *queue, durable bool) (*queue, *exception) {
 // check validates the type, arguments and flags of a new queue.
 func (q *queue) check(s *Server, kind any, durable bool) *exception {
 	if kind != nil && !q.quorum && !q.stream && kind != "classic" {
-		return refuse(amqp.PreconditionFailed, "invalid arg 'x-queue-type' for %s: \"unsupported queue type '%v'\"", q.text(), kind)
+		return refuse(amqp.PreconditionFailed, "invalid arg 'x-queue-type' for %s: \"unsupported queue type '%v'\"", q.errorName(), kind)
 	}
 	if e := q.readArgsAndPolicy(s); e != nil {
 		return e
@@ -141,11 +141,11 @@ func (q *queue) check(s *Server, kind any, durable bool) *exception {
 	if q.quorum || q.stream {
 		switch {
 		case q.autoDelete:
-			return refuse(amqp.PreconditionFailed, "invalid property 'auto-delete' for %s", q.text())
+			return refuse(amqp.PreconditionFailed, "invalid property 'auto-delete' for %s", q.errorName())
 		case q.owner != nil:
-			return refuse(amqp.PreconditionFailed, "invalid property 'exclusive-owner' for %s", q.text())
+			return refuse(amqp.PreconditionFailed, "invalid property 'exclusive-owner' for %s", q.errorName())
 		case !q.durable:
-			return refuse(amqp.PreconditionFailed, "invalid property 'non-durable' for %s", q.text())
+			return refuse(amqp.PreconditionFailed, "invalid property 'non-durable' for %s", q.errorName())
 		}
 	}
 	if !q.durable && q.owner == nil && !*s.transient {
@@ -207,7 +207,7 @@ func (ch *channel) bindQueue(name, from, key string, args amqp.Table, add bool) 
 	b := newBinding(key, args)
 	b.queue = ch.c.vhost.queues[name]
 	if b.queue != nil {
-		if e := b.queue.exclusiveAccess(ch.c); e != nil {
+		if e := b.queue.checkExclusiveAccess(ch.c); e != nil {
 			return e
 		}
 	}
@@ -220,7 +220,7 @@ func (ch *channel) queuePurge(d *amqp.Decoder) *exception {
 	if d.Err() != nil {
 		return nil
 	}
-	q, e := ch.lookup(name, read)
+	q, e := ch.lookupQueue(name, read)
 	if e != nil {
 		return e
 	}
@@ -247,7 +247,7 @@ func (ch *channel) queueDelete(d *amqp.Decoder) *exception {
 	}
 	n := 0
 	if name == "" || ch.c.vhost.queues[name] != nil { // deleting a missing queue is not an error
-		q, e := ch.lookup(name, configure)
+		q, e := ch.lookupQueue(name, configure)
 		if e != nil {
 			return e
 		}
@@ -258,9 +258,9 @@ func (ch *channel) queueDelete(d *amqp.Decoder) *exception {
 		case q.quorum && ifEmpty:
 			return refuseDeleteIf(q, "empty")
 		case ifUnused && len(q.consumers) > 0:
-			return refuse(amqp.PreconditionFailed, "%s in use", q.text())
+			return refuse(amqp.PreconditionFailed, "%s in use", q.errorName())
 		case ifEmpty && q.count > 0:
-			return refuse(amqp.PreconditionFailed, "%s not empty", q.text())
+			return refuse(amqp.PreconditionFailed, "%s not empty", q.errorName())
 		}
 		n = q.depth()
 		q.delete()
@@ -272,5 +272,5 @@ func (ch *channel) queueDelete(d *amqp.Decoder) *exception {
 }
 
 func refuseDeleteIf(q *queue, flag string) *exception {
-	return refuse(amqp.NotImplemented, "cannot delete %s. queue.delete operations with if-%s flag set are not supported by quorum queues", q.text(), flag)
+	return refuse(amqp.NotImplemented, "cannot delete %s. queue.delete operations with if-%s flag set are not supported by quorum queues", q.errorName(), flag)
 }

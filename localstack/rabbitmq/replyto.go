@@ -23,9 +23,9 @@ func (ch *channel) consumeReplies(tag string, noAck, noWait bool) *exception {
 	}
 	s := ch.c.s
 	if tag == "" {
-		tag = s.newName("amq.ctag-")
+		tag = s.newNameLocked("amq.ctag-")
 	}
-	q := &queue{v: ch.c.vhost, name: s.newName(replyTo + "."), autoDelete: true, reply: true}
+	q := &queue{v: ch.c.vhost, name: s.newNameLocked(replyTo + "."), autoDelete: true, reply: true}
 	if e := q.readArgs(s); e != nil {
 		return e
 	}

@@ -19,10 +19,10 @@ func (s *Server) Restart(kill bool) {
 	s.runTurn(func() {
 		for c := range s.conns {
 			ending = append(ending, c)
-			c.suspend()
+			c.suspendLocked()
 		}
 		for _, c := range ending {
-			c.restart(kill)
+			c.restartLocked(kill)
 		}
 		for _, v := range s.vhosts {
 			v.restart(kill)
@@ -47,13 +47,13 @@ func (s *Server) CrashFollower() {
 	s.runTurn(func() {
 		for c := range s.conns {
 			ending = append(ending, c)
-			c.suspend()
-			for _, ch := range c.sortedChannels() {
+			c.suspendLocked()
+			for _, ch := range c.sortedChannelsLocked() {
 				ch.strandCancelled()
 			}
 		}
 		for _, c := range ending {
-			c.cut()
+			c.cutLocked()
 		}
 	})
 	for _, c := range ending {
@@ -68,7 +68,7 @@ func (ch *channel) strandCancelled() {
 	all, _ := ch.unacked.take(0, true, nil)
 	for _, p := range all {
 		if p.q.quorum && p.c != nil && p.c.removed && !p.timedOut {
-			ch.release(&p)
+			ch.releasePrefetch(&p)
 			p.q.stranded = append(p.q.stranded, p.item)
 		} else {
 			ch.unacked.push(p)
@@ -76,19 +76,19 @@ func (ch *channel) strandCancelled() {
 	}
 }
 
-// suspend stops deliveries to the connection's consumers.
-func (c *conn) suspend() {
+// suspendLocked stops deliveries to the connection's consumers.
+func (c *conn) suspendLocked() {
 	for _, ch := range c.channels {
 		ch.suspend()
 	}
 }
 
-func (c *conn) restart(kill bool) {
+func (c *conn) restartLocked(kill bool) {
 	if kill || c.state != running {
-		c.cut()
+		c.cutLocked()
 		return
 	}
-	c.failWithin(refuse(amqp.ConnectionForced, "broker forced connection closure with reason 'shutdown'"), flushTimeout)
+	c.failWithinLocked(refuse(amqp.ConnectionForced, "broker forced connection closure with reason 'shutdown'"), flushTimeout)
 }
 
 func (v *vhost) restart(kill bool) {
@@ -98,7 +98,7 @@ func (v *vhost) restart(kill bool) {
 			continue
 		}
 		if !q.quorum {
-			q.recover(kill)
+			q.dropLostMessages(kill)
 		}
 		for _, it := range q.stranded {
 			q.requeue(it, true)
@@ -113,8 +113,8 @@ func (v *vhost) restart(kill bool) {
 	}
 }
 
-// recover drops the messages that a classic queue loses in a restart.
-func (q *queue) recover(kill bool) {
+// dropLostMessages drops the messages that a classic queue loses in a restart.
+func (q *queue) dropLostMessages(kill bool) {
 	q.count, q.bytes, q.filled = 0, 0, 0
 	for i := range q.levels {
 		old := q.levels[i]

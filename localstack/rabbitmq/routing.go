@@ -22,7 +22,7 @@ func (x *exchange) route(key []byte, headers func() amqp.Table) []*queue {
 	if found, ok := x.routes[string(key)]; ok {
 		return found
 	}
-	w := walk{key: string(key), headers: headers, seen: map[*exchange]bool{}, have: map[*queue]bool{}}
+	w := routeSearch{key: string(key), headers: headers, seen: map[*exchange]bool{}, have: map[*queue]bool{}}
 	w.visit(x)
 	if !w.byHeaders {
 		if x.routes == nil || len(x.routes) >= maxRoutes {
@@ -33,9 +33,9 @@ func (x *exchange) route(key []byte, headers func() amqp.Table) []*queue {
 	return w.found
 }
 
-// walk collects the queues that a message reaches, following
+// routeSearch collects the queues that a message reaches, following
 // exchange-to-exchange bindings.
-type walk struct {
+type routeSearch struct {
 	key       string
 	headers   func() amqp.Table
 	byHeaders bool
@@ -44,18 +44,18 @@ type walk struct {
 	found     []*queue
 }
 
-func (w *walk) visit(x *exchange) {
+func (w *routeSearch) visit(x *exchange) {
 	for ; x != nil && !w.seen[x]; x = x.v.exchanges[x.alternate] {
 		w.seen[x] = true
-		if w.bindings(x) || x.alternate == "" {
+		if w.followBindings(x) || x.alternate == "" {
 			return
 		}
 	}
 }
 
-// bindings follows the exchange's matching bindings and reports whether there
-// were any. If not, the message goes to the alternate exchange.
-func (w *walk) bindings(x *exchange) bool {
+// followBindings follows the exchange's matching bindings and reports whether
+// there were any. If not, the message goes to the alternate exchange.
+func (w *routeSearch) followBindings(x *exchange) bool {
 	if x.name == "" { // the default exchange is bound to every queue by the queue's name
 		if q := x.v.queues[w.key]; q != nil {
 			w.add(q)
@@ -78,14 +78,14 @@ func (w *walk) bindings(x *exchange) bool {
 	return any
 }
 
-func (w *walk) add(q *queue) {
+func (w *routeSearch) add(q *queue) {
 	if !w.have[q] {
 		w.have[q] = true
 		w.found = append(w.found, q)
 	}
 }
 
-func (w *walk) matches(x *exchange, b *binding) bool {
+func (w *routeSearch) matches(x *exchange, b *binding) bool {
 	switch x.kind {
 	case "fanout":
 		return true
@@ -104,12 +104,12 @@ func topicMatches(pattern, key string) bool {
 	if !strings.ContainsAny(pattern, "*#") {
 		return pattern == key
 	}
-	return wordsMatch(words(pattern), words(key))
+	return wordsMatch(splitWords(pattern), splitWords(key))
 }
 
-// words splits a routing key or pattern at its dots. An empty string has no
+// splitWords splits a routing key or pattern at its dots. An empty string has no
 // words.
-func words(s string) []string {
+func splitWords(s string) []string {
 	if s == "" {
 		return nil
 	}

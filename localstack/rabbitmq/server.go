@@ -27,10 +27,10 @@ type Server struct {
 	mu      sync.Mutex
 	vhosts  map[string]*vhost
 	conns   map[*conn]struct{}
-	dirty   []*conn   // connections whose writers must be woken
-	names   uint64    // counts generated names
-	scratch []pending // reusable buffer for settle
-	turn    int64     // cached time of the current turn; 0 until nowLocked is called
+	dirty   []*conn           // connections whose writers must be woken
+	names   uint64            // counts generated names
+	scratch []pendingDelivery // reusable buffer for settle
+	turn    int64             // cached time of the current turn; 0 until nowLocked is called
 	closed  bool
 
 	generation uint64 // the stream server's Generation at the last syncStreamsLocked
@@ -67,7 +67,7 @@ func (s *Server) Clock() *clock.Clock { return s.clock }
 
 // Authenticate reports whether a user may log in with a password.
 func (s *Server) Authenticate(user, password string) bool {
-	u := s.user(user)
+	u := s.findUser(user)
 	if u != nil && u.Verify != nil {
 		return u.Verify(password)
 	}
@@ -76,7 +76,7 @@ func (s *Server) Authenticate(user, password string) bool {
 
 // MayOpen reports whether a virtual host exists and a user may open it.
 func (s *Server) MayOpen(user, vhost string) bool {
-	u := s.user(user)
+	u := s.findUser(user)
 	return s.HasVHost(vhost) && u != nil && (len(u.VHosts) == 0 || slices.Contains(u.VHosts, vhost))
 }
 
@@ -89,7 +89,7 @@ func (s *Server) HasVHost(name string) bool {
 // closes l. It returns nil after [Server.Close]. It may be called for several
 // listeners at once.
 func (s *Server) Serve(l net.Listener) error {
-	if !s.track(l) {
+	if !s.trackListener(l) {
 		_ = l.Close()
 		return nil
 	}
@@ -121,7 +121,7 @@ func (s *Server) Serve(l net.Listener) error {
 	}
 }
 
-func (s *Server) track(l net.Listener) bool {
+func (s *Server) trackListener(l net.Listener) bool {
 	s.serving.Lock()
 	defer s.serving.Unlock()
 	if s.stopped {
@@ -146,7 +146,7 @@ func (s *Server) ServeConn(nc net.Conn) {
 	case string(first) == "AMQP" || s.streamHandler == nil:
 		newConn(s, nc, first).serve()
 	default:
-		s.streamHandler.ServeConn(&prefixed{Conn: nc, head: first})
+		s.streamHandler.ServeConn(&prefixedConn{Conn: nc, head: first})
 	}
 	s.serving.Lock()
 	defer s.serving.Unlock()
@@ -217,30 +217,30 @@ func (s *Server) runTurn(f func()) {
 	if s.closed {
 		return
 	}
-	s.beginTurn()
+	s.beginTurnLocked()
 	f()
-	s.wakeWriters()
+	s.wakeWritersLocked()
 }
 
-// beginTurn starts a turn: it clears the cached time and picks up changes to
-// streams. Call it after taking the lock to handle requests or timers.
-func (s *Server) beginTurn() {
+// beginTurnLocked starts a turn: it clears the cached time and picks up changes
+// to streams. Call it after taking the lock to handle requests or timers.
+func (s *Server) beginTurnLocked() {
 	s.turn = 0
-	s.syncStreams()
+	s.syncStreamsLocked()
 }
 
-// now returns the time of this turn in Unix nanoseconds, so that a batch of
+// nowLocked returns the time of this turn in Unix nanoseconds, so that a batch of
 // requests reads the clock once. A coarser unit would end TTLs and leases
 // early.
-func (s *Server) now() int64 {
+func (s *Server) nowLocked() int64 {
 	if s.turn == 0 {
 		s.turn = s.clock.Now().UnixNano()
 	}
 	return s.turn
 }
 
-// wakeWriters wakes the writers of connections with new output.
-func (s *Server) wakeWriters() {
+// wakeWritersLocked wakes the writers of connections with new output.
+func (s *Server) wakeWritersLocked() {
 	for i, c := range s.dirty {
 		c.dirty = false
 		c.out.wake()

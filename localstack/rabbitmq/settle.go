@@ -50,18 +50,18 @@ func (ch *channel) settle(d *amqp.Decoder, tag uint64, multiple bool, how settle
 		return refuse(amqp.PreconditionFailed, "unknown delivery tag %d", tag)
 	}
 	if ch.tx != nil {
-		ch.tx.settled = append(ch.tx.settled, settlements{how, append([]pending(nil), taken...)})
+		ch.tx.settled = append(ch.tx.settled, settlements{how, append([]pendingDelivery(nil), taken...)})
 	} else {
 		s.scratch = nil // dead-lettering in applySettlements must not reuse the buffer
-		ch.apply(taken, how)
+		ch.applySettlements(taken, how)
 		s.scratch = taken[:0]
 	}
 	clear(taken)
 	return nil
 }
 
-// apply settles the deliveries and resumes delivery on their queues.
-func (ch *channel) apply(list []pending, how settlement) {
+// applySettlements settles the deliveries and resumes delivery on their queues.
+func (ch *channel) applySettlements(list []pendingDelivery, how settlement) {
 	var last *queue
 	for i := range list {
 		p := &list[i]
@@ -69,7 +69,7 @@ func (ch *channel) apply(list []pending, how settlement) {
 			last.resumeAfterSettle(how)
 		}
 		last = p.q
-		ch.release(p)
+		ch.releasePrefetch(p)
 		if !p.timedOut && !p.q.deleted && !p.q.stream { // on a stream, any settlement only gives credit
 			p.q.applySettlement(p.item, how)
 		}
@@ -78,7 +78,7 @@ func (ch *channel) apply(list []pending, how settlement) {
 		last.resumeAfterSettle(how)
 	}
 	if ch.global > 0 {
-		ch.pump()
+		ch.deliverReady()
 	}
 }
 
@@ -90,19 +90,19 @@ func (q *queue) resumeAfterSettle(how settlement) {
 	if back && !q.quorum {
 		q.enforceLimits()
 	}
-	q.pump()
+	q.deliverReady()
 	if back && q.quorum {
 		q.enforceLimits()
 	}
 }
 
-// release frees the delivery's prefetch slot.
-func (ch *channel) release(p *pending) {
+// releasePrefetch frees the delivery's prefetch slot.
+func (ch *channel) releasePrefetch(p *pendingDelivery) {
 	switch {
 	case p.c == nil:
 	case p.timedOut:
 		if p.c.late--; p.c.late == 0 {
-			p.q.activate()
+			p.q.chooseActiveConsumer()
 		}
 	default:
 		p.c.inflight--
@@ -114,7 +114,7 @@ func (ch *channel) release(p *pending) {
 func (q *queue) applySettlement(it item, how settlement) {
 	switch how {
 	case acked:
-		q.activate()
+		q.chooseActiveConsumer()
 	case discard:
 		q.deadLetter(it, rejected)
 	case failed:
@@ -164,7 +164,7 @@ func (q *queue) requeue(it item, count bool) {
 // requeueAll requeues the channel's unsettled deliveries.
 func (ch *channel) requeueAll(how settlement) {
 	taken, _ := ch.unacked.take(0, true, nil)
-	ch.apply(taken, how)
+	ch.applySettlements(taken, how)
 }
 
 func (ch *channel) recover(m amqp.Method, d *amqp.Decoder) *exception {

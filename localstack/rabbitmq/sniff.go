@@ -14,14 +14,15 @@ func sniff(nc net.Conn) ([]byte, error) {
 	return first, nil
 }
 
-// prefixed is a connection whose first bytes have already been read into head.
-type prefixed struct {
+// prefixedConn is a connection whose first bytes have already been read into
+// head.
+type prefixedConn struct {
 	net.Conn
 	head []byte
 }
 
 // Read returns head before it reads from the connection.
-func (p *prefixed) Read(b []byte) (int, error) {
+func (p *prefixedConn) Read(b []byte) (int, error) {
 	if len(p.head) > 0 {
 		n := copy(b, p.head)
 		p.head = p.head[n:]

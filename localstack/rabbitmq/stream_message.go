@@ -32,11 +32,11 @@ const (
 // stores. Headers named x-* become annotations. Other headers become
 // application properties, except for tables and arrays, which are dropped.
 func encodeRecord(q *queue, m *message) []byte {
-	p, _ := amqp.ParseProperties((&item{message: m}).outgoing(q, false)) // validated when the message was published
+	p, _ := amqp.ParseProperties((&item{message: m}).deliveryProperties(q, false)) // validated when the message was published
 	annotations, application := amqp10.BeginAnnotations(nil), amqp10.BeginApplication(nil)
 	annotate := func(name string, v any) {
 		annotations.Symbol(amqp10.Symbol(name))
-		annotations.B = amqp10.AppendValue(annotations.B, to10(v))
+		annotations.B = amqp10.AppendValue(annotations.B, toAMQP10(v))
 	}
 	headers, _ := amqp.ParseTable(p.Headers)
 	for _, h := range headers {
@@ -46,7 +46,7 @@ func encodeRecord(q *queue, m *message) []byte {
 			annotate(h.Name, h.Value)
 		case typeName(h.Value) != "table" && typeName(h.Value) != "array":
 			application.Text(h.Name)
-			application.B = amqp10.AppendValue(application.B, to10(h.Value))
+			application.B = amqp10.AppendValue(application.B, toAMQP10(h.Value))
 		}
 	}
 	annotate(annExchange, m.exchange)
@@ -75,10 +75,10 @@ func encodeRecord(q *queue, m *message) []byte {
 		ContentType: text(amqp.HasContentType, p.ContentType), ContentEncoding: text(amqp.HasContentEncoding, p.ContentEncoding),
 	}
 	if p.Flags&amqp.HasMessageID != 0 {
-		props.MessageID = to10(string(p.MessageID))
+		props.MessageID = toAMQP10(string(p.MessageID))
 	}
 	if p.Flags&amqp.HasCorrelationID != 0 {
-		props.CorrelationID = to10(string(p.CorrelationID))
+		props.CorrelationID = toAMQP10(string(p.CorrelationID))
 	}
 	if p.Flags&amqp.HasTimestamp != 0 {
 		props.Creation = time.Unix(int64(p.Timestamp), 0)
@@ -98,7 +98,7 @@ func decodeRecord(name string, r stream.Record) *message {
 	var p amqp.Properties
 	var headers amqp.Table
 	if in, err := amqp10.ReadMessage(r.Data); err == nil {
-		headers = m.read10(&p, &in)
+		headers = m.readAMQP10(&p, &in)
 	}
 	p.Headers = headers.With("x-stream-offset", int64(r.Offset)).Append(nil)[4:]
 	p.Flags |= amqp.HasHeaders
@@ -106,8 +106,8 @@ func decodeRecord(name string, r stream.Record) *message {
 	return m
 }
 
-// read10 fills m and p from an AMQP 1.0 message and returns the headers.
-func (m *message) read10(p *amqp.Properties, in *amqp10.Message) amqp.Table {
+// readAMQP10 fills m and p from an AMQP 1.0 message and returns the headers.
+func (m *message) readAMQP10(p *amqp.Properties, in *amqp10.Message) amqp.Table {
 	short := func(flag uint16, to *[]byte, v any) {
 		if s, ok := shortText(v); ok {
 			*to, p.Flags = []byte(s), p.Flags|flag
@@ -189,12 +189,12 @@ func shortText(v any) (string, bool) {
 func tableOf(raw amqp10.Raw) amqp.Table {
 	r := amqp10.NewReader(raw)
 	v, _ := r.Value()
-	t, _ := from10(v).(amqp.Table)
+	t, _ := fromAMQP10(v).(amqp.Table)
 	return t
 }
 
-// to10 converts a field value to AMQP 1.0. A decimal becomes null.
-func to10(v any) any {
+// toAMQP10 converts a field value to AMQP 1.0. A decimal becomes null.
+func toAMQP10(v any) any {
 	switch v := v.(type) {
 	case string:
 		if !utf8.ValidString(v) {
@@ -207,21 +207,22 @@ func to10(v any) any {
 	case []any:
 		list := make(amqp10.List, len(v))
 		for i := range v {
-			list[i] = to10(v[i])
+			list[i] = toAMQP10(v[i])
 		}
 		return list
 	case amqp.Table:
 		entries := make(amqp10.Map, len(v))
 		for i, f := range v {
-			entries[i] = amqp10.Entry{Key: amqp10.Symbol(f.Name), Value: to10(f.Value)}
+			entries[i] = amqp10.Entry{Key: amqp10.Symbol(f.Name), Value: toAMQP10(f.Value)}
 		}
 		return entries
 	}
 	return v
 }
 
-// from10 converts an AMQP 1.0 value to a field value. A type without a counterpart becomes void.
-func from10(v any) any {
+// fromAMQP10 converts an AMQP 1.0 value to a field value. A type without a
+// counterpart becomes void.
+func fromAMQP10(v any) any {
 	switch v := v.(type) {
 	case bool, int8, uint8, int16, uint16, int32, uint32, int64, float32, float64, string, []byte:
 		return v
@@ -234,18 +235,18 @@ func from10(v any) any {
 	case time.Time:
 		return amqp.Timestamp(v.Unix())
 	case amqp10.Array:
-		return from10(amqp10.List(v.Items))
+		return fromAMQP10(amqp10.List(v.Items))
 	case amqp10.List:
 		list := make([]any, len(v))
 		for i := range v {
-			list[i] = from10(v[i])
+			list[i] = fromAMQP10(v[i])
 		}
 		return list
 	case amqp10.Map:
 		var t amqp.Table
 		for _, e := range v {
 			if name, ok := shortText(e.Key); ok {
-				t = append(t, amqp.Field{Name: name, Value: from10(e.Value)})
+				t = append(t, amqp.Field{Name: name, Value: fromAMQP10(e.Value)})
 			}
 		}
 		return t

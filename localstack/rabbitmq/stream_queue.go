@@ -30,9 +30,9 @@ func (s *Server) streams() *stream.Server {
 	return streams
 }
 
-// syncStreams adds and removes the queues of streams that the stream protocol has created
-// or deleted.
-func (s *Server) syncStreams() {
+// syncStreamsLocked adds and removes the queues of streams that the stream
+// protocol has created or deleted.
+func (s *Server) syncStreamsLocked() {
 	streams := s.streams()
 	if streams == nil || streams.Generation() == s.generation {
 		return
@@ -103,7 +103,7 @@ func (q *queue) depth() int {
 }
 
 func (q *queue) refuseOnStream(method string) *exception {
-	return refuse(amqp.NotImplemented, "%s not supported by stream queues %s", method, q.text())
+	return refuse(amqp.NotImplemented, "%s not supported by stream queues %s", method, q.errorName())
 }
 
 // openStream checks a new consumer of a stream and finds its first offset (RMS-F-21).
@@ -111,16 +111,16 @@ func (c *consumer) openStream(args amqp.Table) *exception {
 	q := c.q
 	switch {
 	case c.prefetch == 0:
-		return refuse(amqp.PreconditionFailed, "consumer prefetch count is not set for stream %s", q.text())
+		return refuse(amqp.PreconditionFailed, "consumer prefetch count is not set for stream %s", q.errorName())
 	case c.noAck:
-		return refuse(amqp.NotImplemented, "automatic acknowledgement not supported by stream %s", q.text())
+		return refuse(amqp.NotImplemented, "automatic acknowledgement not supported by stream %s", q.errorName())
 	case c.ch.global > 0:
-		return refuse(amqp.NotImplemented, "%s does not support global qos", q.text())
+		return refuse(amqp.NotImplemented, "%s does not support global qos", q.errorName())
 	}
 	from, _ := args.Get("x-stream-offset")
 	var ok bool
 	if c.reader.next, ok = startOffset(q.log, from); !ok {
-		return refuse(amqp.PreconditionFailed, "invalid arg 'x-stream-offset' for %s: {invalid_stream_offset_arg,%v}", q.text(), from)
+		return refuse(amqp.PreconditionFailed, "invalid arg 'x-stream-offset' for %s: {invalid_stream_offset_arg,%v}", q.errorName(), from)
 	}
 	// The stream server calls this function with its own lock held, so deliver
 	// in a new goroutine.
@@ -129,7 +129,7 @@ func (c *consumer) openStream(args amqp.Table) *exception {
 		if !due.Swap(true) {
 			go func() {
 				due.Store(false) // clear the flag first, so that no later change is missed; runTurn also notices a deletion
-				q.v.s.runTurn(q.pump)
+				q.v.s.runTurn(q.deliverReady)
 			}()
 		}
 	})
@@ -157,15 +157,16 @@ func startOffset(log stream.Log, from any) (uint64, bool) {
 	return uint64(max(n, 0)), ok
 }
 
-// pumpStream gives every consumer as many of its next messages as it can take.
-func (q *queue) pumpStream() {
+// deliverFromStream gives every consumer as many of its next messages as it can
+// take.
+func (q *queue) deliverFromStream() {
 	for _, c := range slices.Clone(q.consumers) {
 		for r := &c.reader; !c.removed && c.ready(); {
 			if len(r.ahead) == 0 {
 				var err error
 				if r.ahead, err = q.log.Read(r.next); err != nil {
 					c.suspended = true // close the channel in a later turn, because the caller may be handling one of its requests
-					go q.v.s.runTurn(func() { c.ch.fail(refuse(amqp.PreconditionFailed, "cannot read %s: %v", q.text(), err)) })
+					go q.v.s.runTurn(func() { c.ch.fail(refuse(amqp.PreconditionFailed, "cannot read %s: %v", q.errorName(), err)) })
 				}
 				if len(r.ahead) == 0 {
 					break

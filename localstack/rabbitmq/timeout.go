@@ -6,11 +6,11 @@ import (
 	"github.com/onceline/onceline/localstack/rabbitmq/amqp"
 )
 
-// due returns the time at which a delivery made now times out, or 0 for never,
-// and schedules the check for it. In V4 only quorum queues have a consumer
-// timeout (RMQ-F-13).
-func (c *consumer) due() int64 {
-	if c.timeout <= 0 || !c.q.leases() {
+// startTimeout returns the time at which a delivery made now times out, or 0
+// for never, and schedules the check for it. In V4 only quorum queues have a
+// consumer timeout (RMQ-F-13).
+func (c *consumer) startTimeout() int64 {
+	if c.timeout <= 0 || !c.q.hasConsumerTimeout() {
 		return 0
 	}
 	at := c.q.after(c.timeout)
@@ -18,16 +18,16 @@ func (c *consumer) due() int64 {
 	return at
 }
 
-// getDue returns the time at which a basic.get made now times out, or 0 for
+// getDeadline returns the time at which a basic.get made now times out, or 0 for
 // never.
-func (ch *channel) getDue(q *queue) int64 {
-	if q.consumerTimeout <= 0 || !q.leases() {
+func (ch *channel) getDeadline(q *queue) int64 {
+	if q.consumerTimeout <= 0 || !q.hasConsumerTimeout() {
 		return 0
 	}
 	return q.after(q.consumerTimeout)
 }
 
-func (q *queue) leases() bool { return q.quorum || q.v.s.release == V3 }
+func (q *queue) hasConsumerTimeout() bool { return q.quorum || q.v.s.release == V3 }
 
 // watchLease schedules a check for timed-out deliveries no later than at. It
 // does nothing in V3, where channels check periodically.
@@ -58,7 +58,7 @@ func (q *queue) endLeases() {
 		if c.vhost != q.v {
 			continue
 		}
-		for _, ch := range c.sortedChannels() {
+		for _, ch := range c.sortedChannelsLocked() {
 			if ch.endLeases(q, now, &next) {
 				late = append(late, ch)
 			}
@@ -69,10 +69,10 @@ func (q *queue) endLeases() {
 	}
 	if q.active != nil && q.active.late > 0 { // let another consumer become active
 		q.active = nil
-		q.activate()
+		q.chooseActiveConsumer()
 	}
 	q.watchLease(next)
-	q.pump()
+	q.deliverReady()
 }
 
 // endLeases requeues the channel's timed-out deliveries from q, and reports
@@ -137,7 +137,7 @@ func (ch *channel) tickOnce() {
 	if ch.closed {
 		return
 	}
-	if now := ch.c.s.now(); ch.unacked.len() > 0 {
+	if now := ch.c.s.nowLocked(); ch.unacked.len() > 0 {
 		for _, p := range ch.unacked.list[ch.unacked.start:] {
 			if p.q != nil && p.due > 0 && p.due < now {
 				ch.fail(ch.consumerTimeoutError(ch.c.s.timeout.Milliseconds()))

@@ -26,7 +26,7 @@ func (ch *channel) traceMethod(m amqp.Method, d amqp.Decoder) {
 	case amqp.BasicAck, amqp.BasicNack, amqp.BasicReject:
 		ch.c.tracef("%s channel=%d tag=%d", name, ch.id, d.Uint64())
 	default:
-		if names := ch.entities(m, d); len(names) > 0 {
+		if names := ch.entityNames(m, d); len(names) > 0 {
 			ch.c.tracef("%s channel=%d %q", name, ch.id, names)
 			return
 		}
@@ -34,9 +34,9 @@ func (ch *channel) traceMethod(m amqp.Method, d amqp.Decoder) {
 	}
 }
 
-// entities returns the queues, exchanges and routing keys that a request refers
-// to.
-func (ch *channel) entities(m amqp.Method, d amqp.Decoder) []string {
+// entityNames returns the queues, exchanges and routing keys that a request
+// refers to.
+func (ch *channel) entityNames(m amqp.Method, d amqp.Decoder) []string {
 	switch m {
 	case amqp.ExchangeDeclare, amqp.ExchangeDelete, amqp.QueueDeclare, amqp.QueuePurge, amqp.QueueDelete, amqp.BasicConsume, amqp.BasicGet:
 		d.Uint16()

@@ -4,11 +4,11 @@ import "github.com/onceline/onceline/localstack/rabbitmq/amqp"
 
 // transaction holds a channel's uncommitted publishes and settlements.
 type transaction struct {
-	published []outgoing
+	published []txPublish
 	settled   []settlements
 }
 
-type outgoing struct {
+type txPublish struct {
 	m         *message
 	x         *exchange
 	mandatory bool
@@ -16,7 +16,7 @@ type outgoing struct {
 
 type settlements struct {
 	how  settlement
-	list []pending
+	list []pendingDelivery
 }
 
 func (ch *channel) txMethod(m amqp.Method) *exception {
@@ -45,7 +45,7 @@ func (ch *channel) txMethod(m amqp.Method) *exception {
 		ok = ch.route(p.m, p.x, p.mandatory, true) && ok
 	}
 	for _, s := range tx.settled {
-		ch.apply(s.list, s.how)
+		ch.applySettlements(s.list, s.how)
 	}
 	if !ok {
 		return refuse(amqp.PreconditionFailed, "partial tx completion")
@@ -58,7 +58,7 @@ func (ch *channel) txMethod(m amqp.Method) *exception {
 // again. It does not redeliver them.
 func (ch *channel) rollback() {
 	for _, s := range ch.tx.settled {
-		ch.unacked.put(s.list)
+		ch.unacked.restore(s.list)
 	}
 	*ch.tx = transaction{}
 }

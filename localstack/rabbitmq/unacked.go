@@ -2,8 +2,8 @@ package rabbitmq
 
 import "slices"
 
-// pending is a delivery that waits for its settlement.
-type pending struct {
+// pendingDelivery is a delivery that waits for its settlement.
+type pendingDelivery struct {
 	tag      uint64
 	item     item
 	q        *queue    // nil in an empty slot
@@ -15,19 +15,19 @@ type pending struct {
 // unacked holds a channel's deliveries in tag order. A settled delivery leaves
 // an empty slot. The list is compacted when most slots are empty.
 type unacked struct {
-	list  []pending
+	list  []pendingDelivery
 	start int // all slots before this index are empty
 	empty int // number of empty slots after start
 }
 
-func (u *unacked) push(p pending) { u.list = append(u.list, p) }
+func (u *unacked) push(p pendingDelivery) { u.list = append(u.list, p) }
 
 // len returns the number of unsettled deliveries.
 func (u *unacked) len() int { return len(u.list) - u.start - u.empty }
 
 // find returns the index of a tag, or -1.
 func (u *unacked) find(tag uint64) int {
-	i, ok := slices.BinarySearchFunc(u.list[u.start:], tag, func(p pending, tag uint64) int {
+	i, ok := slices.BinarySearchFunc(u.list[u.start:], tag, func(p pendingDelivery, tag uint64) int {
 		switch {
 		case p.tag < tag:
 			return -1
@@ -45,7 +45,7 @@ func (u *unacked) find(tag uint64) int {
 // take removes the delivery with this tag or, with multiple, all deliveries up
 // to it, and appends them to into. It returns false if the tag is unknown. Tag
 // 0 with multiple means all deliveries (RMQ-F-10).
-func (u *unacked) take(tag uint64, multiple bool, into []pending) ([]pending, bool) {
+func (u *unacked) take(tag uint64, multiple bool, into []pendingDelivery) ([]pendingDelivery, bool) {
 	if multiple && tag == 0 {
 		for i := u.start; i < len(u.list); i++ {
 			if u.list[i].q != nil {
@@ -67,7 +67,7 @@ func (u *unacked) take(tag uint64, multiple bool, into []pending) ([]pending, bo
 		if u.list[j].q != nil {
 			into = append(into, u.list[j])
 			tag := u.list[j].tag
-			u.list[j] = pending{tag: tag}
+			u.list[j] = pendingDelivery{tag: tag}
 			u.empty++
 		}
 	}
@@ -89,14 +89,14 @@ func (u *unacked) compact() {
 			u.list = nil
 		}
 	case u.start > len(u.list)/2 && u.start > 64, u.empty > len(u.list)/2 && u.empty > 64:
-		u.list = slices.DeleteFunc(u.list, func(p pending) bool { return p.q == nil })
+		u.list = slices.DeleteFunc(u.list, func(p pendingDelivery) bool { return p.q == nil })
 		u.start, u.empty = 0, 0
 	}
 }
 
-// put restores deliveries to their positions after a rollback.
-func (u *unacked) put(list []pending) {
-	all := append(slices.DeleteFunc(u.list, func(p pending) bool { return p.q == nil }), list...)
-	slices.SortFunc(all, func(a, b pending) int { return int(int64(a.tag - b.tag)) })
+// restore restores deliveries to their positions after a rollback.
+func (u *unacked) restore(list []pendingDelivery) {
+	all := append(slices.DeleteFunc(u.list, func(p pendingDelivery) bool { return p.q == nil }), list...)
+	slices.SortFunc(all, func(a, b pendingDelivery) int { return int(int64(a.tag - b.tag)) })
 	*u = unacked{list: all}
 }

@@ -16,7 +16,7 @@ func TestUnackedAgainstModel(t *testing.T) {
 		next := uint64(1)
 		for range 2000 {
 			if rng.IntN(3) > 0 {
-				u.push(pending{tag: next, q: q})
+				u.push(pendingDelivery{tag: next, q: q})
 				model[next] = true
 				next++
 				continue
@@ -29,7 +29,7 @@ func TestUnackedAgainstModel(t *testing.T) {
 			if !ok {
 				continue
 			}
-			if !slices.IsSortedFunc(taken, func(a, b pending) int { return int(a.tag) - int(b.tag) }) {
+			if !slices.IsSortedFunc(taken, func(a, b pendingDelivery) int { return int(a.tag) - int(b.tag) }) {
 				t.Fatal("taken out of order")
 			}
 			for _, p := range taken {
@@ -44,7 +44,7 @@ func TestUnackedAgainstModel(t *testing.T) {
 				}
 			}
 			if rng.IntN(10) == 0 {
-				u.put(taken)
+				u.restore(taken)
 				for _, p := range taken {
 					model[p.tag] = true
 				}

@@ -47,9 +47,9 @@ func (v *vhost) stopTimers() {
 	}
 }
 
-// newName generates a unique name in RabbitMQ's format: the prefix and 22
+// newNameLocked generates a unique name in RabbitMQ's format: the prefix and 22
 // characters.
-func (s *Server) newName(prefix string) string {
+func (s *Server) newNameLocked(prefix string) string {
 	s.names++
 	var b [16]byte
 	binary.BigEndian.PutUint64(b[8:], s.names)

@@ -147,14 +147,14 @@ func chownTo(path string, u *user.User) error {
 	return os.Chown(path, uid, gid)
 }
 
-// prepare runs the initialisation command c, unless a marker file in dir shows that it
-// has already succeeded.
-func prepare(dir string, c serverCommand) error {
+// runInitOnce runs the initialisation command c, unless a marker file in dir
+// shows that it has already succeeded.
+func runInitOnce(dir string, c serverCommand) error {
 	mark := filepath.Join(dir, "prepared")
 	if _, err := os.Stat(mark); err == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeoutCause(context.Background(), serverReady, fmt.Errorf("not done within %v", serverReady))
+	ctx, cancel := context.WithTimeoutCause(context.Background(), serverReadyTimeout, fmt.Errorf("not done within %v", serverReadyTimeout))
 	defer cancel()
 	p, err := c.run()
 	if err != nil {
@@ -194,8 +194,8 @@ func StartPostgres(ctx context.Context, options ...ServerOption) (*Database, err
 		// PostgreSQL's children have their own process groups, so a kill misses them. They
 		// exit when they notice that the postmaster is gone. Until then a new server refuses
 		// to start.
-		again: stillInUse,
-		ready: postgresReady,
+		retryStart: stillInUse,
+		ready:      postgresReady,
 		command: func(dir string, port int) (serverCommand, error) {
 			as, err := unprivilegedUser(dir, "postgres")
 			if err != nil {
@@ -204,7 +204,7 @@ func StartPostgres(ctx context.Context, options ...ServerOption) (*Database, err
 			data := filepath.Join(dir, "data")
 			c := serverCommand{name: "initdb", path: initdb, dir: dir, as: as, log: filepath.Join(dir, "server.log"),
 				args: append([]string{"-D", data}, settings...)}
-			if err := fresh.fill(data, as, func() error { return prepare(dir, c) }); err != nil {
+			if err := fresh.createDataDir(data, as, func() error { return runInitOnce(dir, c) }); err != nil {
 				return serverCommand{}, err
 			}
 			c.name, c.path = "postgres", path
@@ -269,7 +269,7 @@ func StartMariaDB(ctx context.Context, options ...ServerOption) (*Database, erro
 			if base := filepath.Dir(filepath.Dir(path)); base != "/usr" {
 				c.args = append(c.args, "--basedir="+base)
 			}
-			if err := empty.fill(data, as, func() error { return prepare(dir, c) }); err != nil {
+			if err := empty.createDataDir(data, as, func() error { return runInitOnce(dir, c) }); err != nil {
 				return serverCommand{}, err
 			}
 			c.name, c.path = "mariadb", path

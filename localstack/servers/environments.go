@@ -11,11 +11,11 @@ import (
 	"path/filepath"
 )
 
-// python returns the interpreter of a cached virtual environment that has the given
-// requirements. pip installs them on first use. If Python, venv or pip's registry is
-// unavailable, the error wraps ErrNotInstalled.
-func (c *serverConfig) python(ctx context.Context, who string, requirements []byte) (string, error) {
-	cache, err := c.cache("python")
+// pythonEnvironment returns the interpreter of a cached virtual environment
+// that has the given requirements. pip installs them on first use. If Python,
+// venv or pip's registry is unavailable, the error wraps ErrNotInstalled.
+func (c *serverConfig) pythonEnvironment(ctx context.Context, who string, requirements []byte) (string, error) {
+	cache, err := c.cacheSubdir("python")
 	if err != nil {
 		return "", err
 	}
@@ -45,7 +45,7 @@ func (c *serverConfig) python(ctx context.Context, who string, requirements []by
 		{name: "pip install", path: filepath.Join(venv, "bin", "python3"), args: []string{
 			"-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps", "-r", file}},
 	} {
-		c.progress("%s: %s", who, step.name)
+		c.reportProgress("%s: %s", who, step.name)
 		step.log, step.dir = filepath.Join(work, "log"), work
 		step.env = []string{"TMPDIR=" + work} // pip doesn't clean up when it is killed
 		p, err := step.run()
@@ -69,11 +69,12 @@ func (c *serverConfig) python(ctx context.Context, who string, requirements []by
 	return python, nil
 }
 
-// conda returns the bin directory of a cached environment that has one release of a
-// conda-forge package. The package is installed on first use. If there is no package
-// manager, or the installation fails, the error wraps ErrNotInstalled.
-func (c *serverConfig) conda(ctx context.Context, name, release string) (string, error) {
-	cache, err := c.cache("conda")
+// condaEnvironment returns the bin directory of a cached environment that has
+// one release of a conda-forge package. The package is installed on first use.
+// If there is no package manager, or the installation fails, the error wraps
+// ErrNotInstalled.
+func (c *serverConfig) condaEnvironment(ctx context.Context, name, release string) (string, error) {
+	cache, err := c.cacheSubdir("conda")
 	if err == nil {
 		cache, err = filepath.Abs(cache)
 	}
@@ -106,7 +107,7 @@ func (c *serverConfig) conda(ctx context.Context, name, release string) (string,
 		return "", errors.Join(fmt.Errorf("localstack: %s: %w", who, err), os.RemoveAll(work))
 	}
 	defer os.RemoveAll(tmp)
-	c.progress("%s: %s create", who, filepath.Base(manager))
+	c.reportProgress("%s: %s create", who, filepath.Base(manager))
 	p, err := serverCommand{name: filepath.Base(manager), path: manager, dir: work, log: filepath.Join(work, "log"),
 		env:  []string{"TMPDIR=" + tmp}, // the package manager doesn't clean up when it is killed
 		args: []string{"create", "--yes", "--quiet", "--prefix", made, "--override-channels", "--channel", "conda-forge", name + "==" + release}}.run()

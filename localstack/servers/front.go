@@ -29,8 +29,8 @@ import (
 // still works for most such brokers.
 var ErrNoFront = errors.New("localstack: no fault proxy")
 
-// frontDial is the timeout for connecting to the broker.
-const frontDial = 5 * time.Second
+// frontDialTimeout is the timeout for connecting to the broker.
+const frontDialTimeout = 5 * time.Second
 
 // Fronted is a set of fault proxies in front of a broker that this package did
 // not start. It has the methods of localstack.Emulator that don't need control
@@ -87,41 +87,41 @@ func Front(ctx context.Context, broker, address string, options ...FrontOption) 
 	}
 	f := &Fronted{e: &emulator.Core{Broker: broker, CheckAPI: func(string) error { return nil }}, direct: strings.Split(address, ","), bytes: c.bytes}
 	for _, at := range f.direct {
-		if err := frontReached(ctx, broker, at, c.bytes); err != nil {
+		if err := checkReachable(ctx, broker, at, c.bytes); err != nil {
 			return nil, err
 		}
 	}
-	if err := f.open(broker, c); err != nil {
+	if err := f.startProxies(broker, c); err != nil {
 		return nil, errors.Join(err, f.Close(context.WithoutCancel(ctx)))
 	}
 	return f, nil
 }
 
-// open starts the proxies.
-func (f *Fronted) open(broker string, c frontConfig) error {
+// startProxies starts the proxies.
+func (f *Fronted) startProxies(broker string, c frontConfig) error {
 	e := f.e
 	if c.bytes {
 		if broker == emulator.KafkaName {
 			return fmt.Errorf("%w can forward raw bytes for %s, whose nodes redirect their clients", ErrNoFront, broker)
 		}
-		return f.each(proxy.ServePlain, frontTo)
+		return f.proxyEachAddress(proxy.ServePlain, tcpDialer)
 	}
 	var err error
 	switch broker {
 	case emulator.NATSName:
 		e.CheckAPI = natsproxy.CheckAPI
-		return f.each(func(l *proxy.Link) { natsproxy.ServeRemote(l, &e.Faults, &e.Tracer) }, frontTo)
+		return f.proxyEachAddress(func(l *proxy.Link) { natsproxy.ServeRemote(l, &e.Faults, &e.Tracer) }, tcpDialer)
 	case emulator.KafkaName:
 		e.CheckAPI = kafkaproxy.CheckAPI
 		nodes := kafkaproxy.NewRemote(&e.Faults, &e.Tracer, func(node string, serve func(*proxy.Link)) (string, error) {
-			return f.addAt(frontTo(node), serve)
+			return f.startProxy(tcpDialer(node), serve)
 		})
-		return f.each(nodes.Serve, frontTo)
+		return f.proxyEachAddress(nodes.Serve, tcpDialer)
 	case emulator.RabbitMQName:
 		e.CheckAPI = rabbitmqproxy.CheckAPI
 		front := &rabbitmqproxy.Proxy{Faults: &e.Faults, Trace: &e.Tracer}
-		return f.each(func(l *proxy.Link) { rabbitmqproxy.Serve(l, front) }, func(at string) func(net.Addr) (net.Conn, error) {
-			return frontToRabbit(at, c.streamPort)
+		return f.proxyEachAddress(func(l *proxy.Link) { rabbitmqproxy.Serve(l, front) }, func(at string) func(net.Addr) (net.Conn, error) {
+			return rabbitDialer(at, c.streamPort)
 		})
 	case emulator.PubSubName:
 		e.CheckAPI = pubsubproxy.CheckAPI
@@ -135,26 +135,26 @@ func (f *Fronted) open(broker string, c frontConfig) error {
 	if err != nil {
 		return err
 	}
-	return f.add(f.behind.Dial, proxy.ServePlain)
+	return f.addProxy(f.behind.Dial, proxy.ServePlain)
 }
 
-// each starts a proxy for each of the broker's addresses.
-func (f *Fronted) each(serve func(*proxy.Link), dial func(at string) func(net.Addr) (net.Conn, error)) error {
+// proxyEachAddress starts a proxy for each of the broker's addresses.
+func (f *Fronted) proxyEachAddress(serve func(*proxy.Link), dial func(at string) func(net.Addr) (net.Conn, error)) error {
 	for _, at := range f.direct {
-		if err := f.add(dial(at), serve); err != nil {
+		if err := f.addProxy(dial(at), serve); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// add starts one proxy, which accepts clients at once.
-func (f *Fronted) add(dial func(net.Addr) (net.Conn, error), serve func(*proxy.Link)) error {
-	_, err := f.addAt(dial, serve)
+// addProxy starts one proxy, which accepts clients at once.
+func (f *Fronted) addProxy(dial func(net.Addr) (net.Conn, error), serve func(*proxy.Link)) error {
+	_, err := f.startProxy(dial, serve)
 	return err
 }
 
-func (f *Fronted) addAt(dial func(net.Addr) (net.Conn, error), serve func(*proxy.Link)) (string, error) {
+func (f *Fronted) startProxy(dial func(net.Addr) (net.Conn, error), serve func(*proxy.Link)) (string, error) {
 	p, err := proxy.Listen(0, dial, serve)
 	if err != nil {
 		return "", err
@@ -172,39 +172,39 @@ func (f *Fronted) addAt(dial func(net.Addr) (net.Conn, error), serve func(*proxy
 	return p.Addr(), nil
 }
 
-// frontTo returns a dialer for one address.
-func frontTo(at string) func(net.Addr) (net.Conn, error) {
-	return func(net.Addr) (net.Conn, error) { return net.DialTimeout("tcp", at, frontDial) }
+// tcpDialer returns a dialer for one address.
+func tcpDialer(at string) func(net.Addr) (net.Conn, error) {
+	return func(net.Addr) (net.Conn, error) { return net.DialTimeout("tcp", at, frontDialTimeout) }
 }
 
-// frontToRabbit returns a dialer that chooses the AMQP or stream port by the client's
-// first bytes.
-func frontToRabbit(at string, streamPort int) func(net.Addr) (net.Conn, error) {
+// rabbitDialer returns a dialer that chooses the AMQP or stream port by the
+// client's first bytes.
+func rabbitDialer(at string, streamPort int) func(net.Addr) (net.Conn, error) {
 	if streamPort == 0 {
-		return frontTo(at)
+		return tcpDialer(at)
 	}
 	host, _, _ := net.SplitHostPort(at) // Front has already dialled it, so it is valid
 	streams := net.JoinHostPort(host, strconv.Itoa(streamPort))
 	return func(net.Addr) (net.Conn, error) {
 		return proxy.NewLazyConn(func(first []byte) (net.Conn, error) {
 			if len(first) > 0 && first[0] == amqp.Protocol[0] {
-				return net.DialTimeout("tcp", at, frontDial)
+				return net.DialTimeout("tcp", at, frontDialTimeout)
 			}
-			return net.DialTimeout("tcp", streams, frontDial)
+			return net.DialTimeout("tcp", streams, frontDialTimeout)
 		}), nil
 	}
 }
 
-// frontReached checks that the broker accepts a connection.
-func frontReached(ctx context.Context, broker, at string, bytes bool) error {
-	d := net.Dialer{Timeout: frontDial}
+// checkReachable checks that the broker accepts a connection.
+func checkReachable(ctx context.Context, broker, at string, bytes bool) error {
+	d := net.Dialer{Timeout: frontDialTimeout}
 	c, err := d.DialContext(ctx, "tcp", at)
 	if err != nil {
 		return fmt.Errorf("localstack: %s: %w", broker, err)
 	}
 	defer c.Close()
 	if broker == emulator.NATSName && !bytes {
-		return natsPlain(c)
+		return checkNATSPlaintext(c)
 	}
 	return nil
 }
@@ -238,28 +238,28 @@ func (f *Fronted) Inject(what fault.Fault) *fault.Injection {
 // localstack.Emulator.
 func (f *Fronted) Trace(to func(line string)) { f.e.Trace(to) }
 
-// all calls do with each proxy.
-func (f *Fronted) all(do func(*proxy.Proxy)) {
+// forEachProxy calls do with each proxy.
+func (f *Fronted) forEachProxy(do func(*proxy.Proxy)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.e.Each(do)
 }
 
 // Freeze holds back all bytes on all connections, in both directions.
-func (f *Fronted) Freeze() { f.all(func(p *proxy.Proxy) { p.Gate.Close() }) }
+func (f *Fronted) Freeze() { f.forEachProxy(func(p *proxy.Proxy) { p.Gate.Close() }) }
 
 // Thaw ends Freeze.
-func (f *Fronted) Thaw() { f.all(func(p *proxy.Proxy) { p.Gate.Open() }) }
+func (f *Fronted) Thaw() { f.forEachProxy(func(p *proxy.Proxy) { p.Gate.Open() }) }
 
 // Slow adds latency or a bandwidth limit to all connections. The zero Slowness
 // restores full speed.
-func (f *Fronted) Slow(s fault.Slowness) { f.all(func(p *proxy.Proxy) { p.Gate.SlowDown(s) }) }
+func (f *Fronted) Slow(s fault.Slowness) { f.forEachProxy(func(p *proxy.Proxy) { p.Gate.SlowDown(s) }) }
 
 // Disconnect closes all client connections and returns their number. The broker keeps
 // running.
 func (f *Fronted) Disconnect() int {
 	n := 0
-	f.all(func(p *proxy.Proxy) { n += p.Disconnect() })
+	f.forEachProxy(func(p *proxy.Proxy) { n += p.Disconnect() })
 	return n
 }
 
@@ -284,10 +284,10 @@ func (f *Fronted) Close(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// natsPlain reads a NATS server's INFO line, and returns an error if the server requires
-// TLS.
-func natsPlain(c net.Conn) error {
-	if err := c.SetReadDeadline(time.Now().Add(frontDial)); err != nil {
+// checkNATSPlaintext reads a NATS server's INFO line, and returns an error if
+// the server requires TLS.
+func checkNATSPlaintext(c net.Conn) error {
+	if err := c.SetReadDeadline(time.Now().Add(frontDialTimeout)); err != nil {
 		return fmt.Errorf("localstack: nats: %w", err)
 	}
 	line, err := bufio.NewReaderSize(c, 64<<10).ReadSlice('\n')

@@ -58,7 +58,7 @@ const dependencyPlugin = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1
 // classPath returns the class path for a Maven project file. Maven resolves it on first
 // use. Later calls use the cached result, as long as all its files exist.
 func (c *serverConfig) classPath(ctx context.Context, who string, pom []byte) (string, error) {
-	dir, err := c.cache("classpath")
+	dir, err := c.cacheSubdir("classpath")
 	if err != nil {
 		return "", err
 	}
@@ -71,7 +71,7 @@ func (c *serverConfig) classPath(ctx context.Context, who string, pom []byte) (s
 	if err != nil {
 		return "", fmt.Errorf("%w: %s is resolved by Maven, and there is no mvn on PATH: install Maven, on Debian the package maven", ErrNotInstalled, who)
 	}
-	c.progress("%s: resolving its class path with Maven", who)
+	c.reportProgress("%s: resolving its class path with Maven", who)
 	work, err := os.MkdirTemp("", "onceline-maven-")
 	if err != nil {
 		return "", fmt.Errorf("localstack: %s: %w", who, err)
@@ -103,7 +103,7 @@ func (c *serverConfig) classPath(ctx context.Context, who string, pom []byte) (s
 		return "", fmt.Errorf("localstack: %s: Maven resolved nothing: %w", who, err)
 	}
 	path := string(bytes.TrimSpace(b))
-	if err := writeWhole(file, []byte(path)); err != nil {
+	if err := writeFileAtomically(file, []byte(path)); err != nil {
 		return "", fmt.Errorf("localstack: %s: cache: %w", who, err)
 	}
 	return path, nil
@@ -118,8 +118,9 @@ func allExist(classPath string) bool {
 	return true
 }
 
-// writeWhole replaces a file atomically, because other processes may be reading it.
-func writeWhole(file string, b []byte) error {
+// writeFileAtomically replaces a file atomically, because other processes may
+// be reading it.
+func writeFileAtomically(file string, b []byte) error {
 	tmp, err := os.CreateTemp(filepath.Dir(file), filepath.Base(file)+".*")
 	if err != nil {
 		return err

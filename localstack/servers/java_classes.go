@@ -21,19 +21,20 @@ import (
 // starts with the archive needs about half the CPU time. On first use, train
 // runs the server once to create the archive.
 type classArchive struct {
-	name          string // the server and its release, usable in a file name
-	who           string // name for progress messages
-	java, version string
-	classPath     string
-	alsoBy        []string // further inputs to the cache key, such as JVM arguments
-	train         func(ctx context.Context, dir string, jvm []string) error
+	name           string // the server and its release, usable in a file name
+	who            string // name for progress messages
+	java, version  string
+	classPath      string
+	extraKeyInputs []string // further inputs to the cache key, such as JVM arguments
+	train          func(ctx context.Context, dir string, jvm []string) error
 }
 
 const (
-	// archivesSince is the first Java release that can write an archive when it exits.
-	archivesSince = 13
-	// archiveWithin is the timeout of a training run.
-	archiveWithin = 2 * time.Minute
+	// minArchiveJava is the first Java release that can write an archive when
+	// it exits.
+	minArchiveJava = 13
+	// archiveTimeout is the timeout of a training run.
+	archiveTimeout = 2 * time.Minute
 	// archiveStale is the age at which a server's old archives are removed when a new one
 	// is created. They come from other Java versions or from killed processes.
 	archiveStale = 30 * 24 * time.Hour
@@ -59,14 +60,14 @@ type archiveState struct {
 // A JVM ignores an archive from another JVM or class path, but crashes on a
 // damaged one. So the archive's checksum is verified before its first use.
 func (c *serverConfig) classArchiveArgs(ctx context.Context, a *classArchive) []string {
-	if a == nil || javaMajor(a.version) < archivesSince {
+	if a == nil || javaMajor(a.version) < minArchiveJava {
 		return nil
 	}
-	dir, err := c.cache("classes")
+	dir, err := c.cacheSubdir("classes")
 	if err != nil {
 		return nil
 	}
-	key, err := a.key()
+	key, err := a.cacheKey()
 	if err != nil {
 		return nil
 	}
@@ -90,8 +91,8 @@ func (c *serverConfig) classArchiveArgs(ctx context.Context, a *classArchive) []
 	}
 	if !state.done {
 		if state.file, state.done = findArchive(prefix); !state.done {
-			c.progress("%s: archiving its classes, once", a.who)
-			if state.file, err = a.make(ctx, prefix); err != nil && ctx.Err() != nil {
+			c.reportProgress("%s: archiving its classes, once", a.who)
+			if state.file, err = a.create(ctx, prefix); err != nil && ctx.Err() != nil {
 				return nil
 			}
 			state.done = true // after a failure, this process doesn't retry
@@ -146,10 +147,11 @@ func checksum(file string) (string, error) {
 	return hex.EncodeToString(h.Sum(nil)), nil
 }
 
-// make creates the archive and returns its path. If the training run succeeds but the JVM
-// writes no archive, make records that, so that no process tries again.
-func (a *classArchive) make(ctx context.Context, prefix string) (string, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, archiveWithin, fmt.Errorf("not done within %v", archiveWithin))
+// create creates the archive and returns its path. If the training run succeeds
+// but the JVM writes no archive, create records that, so that no process tries
+// again.
+func (a *classArchive) create(ctx context.Context, prefix string) (string, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, archiveTimeout, fmt.Errorf("not done within %v", archiveTimeout))
 	defer cancel()
 	dir, err := os.MkdirTemp(filepath.Dir(prefix), a.name+"-making-")
 	if err != nil {
@@ -162,12 +164,12 @@ func (a *classArchive) make(ctx context.Context, prefix string) (string, error) 
 	}
 	sum, err := checksum(made)
 	if errors.Is(err, os.ErrNotExist) {
-		return "", writeWhole(prefix+noArchive, nil)
+		return "", writeFileAtomically(prefix+noArchive, nil)
 	}
 	if err != nil {
 		return "", err
 	}
-	a.sweep(filepath.Dir(prefix))
+	a.removeStale(filepath.Dir(prefix))
 	if file, known := findArchive(prefix); known { // another process created the archive first
 		return file, nil
 	}
@@ -178,8 +180,8 @@ func (a *classArchive) make(ctx context.Context, prefix string) (string, error) 
 	return file, nil
 }
 
-// sweep removes the server's stale archives.
-func (a *classArchive) sweep(dir string) {
+// removeStale removes the server's stale archives.
+func (a *classArchive) removeStale(dir string) {
 	old, _ := filepath.Glob(filepath.Join(dir, a.name+"-*"))
 	for _, file := range old {
 		if info, err := os.Stat(file); err == nil && time.Since(info.ModTime()) > archiveStale {
@@ -188,15 +190,15 @@ func (a *classArchive) sweep(dir string) {
 	}
 }
 
-// key returns a hash of everything that makes an archive invalid when it changes: the
-// Java installation, alsoBy and the class path's files.
-func (a *classArchive) key() (string, error) {
+// cacheKey returns a hash of everything that makes an archive invalid when it
+// changes: the Java installation, extraKeyInputs and the class path's files.
+func (a *classArchive) cacheKey() (string, error) {
 	h := sha256.New()
 	java, err := filepath.EvalSymlinks(a.java)
 	if err != nil {
 		return "", err
 	}
-	fmt.Fprintf(h, "%s\n%q\n", a.version, a.alsoBy)
+	fmt.Fprintf(h, "%s\n%q\n", a.version, a.extraKeyInputs)
 	for _, file := range append([]string{java}, strings.Split(a.classPath, string(os.PathListSeparator))...) {
 		info, err := os.Stat(file)
 		if err != nil {

@@ -162,7 +162,7 @@ func StartKafkaServer(ctx context.Context, options ...KafkaServerOption) (*Kafka
 		return nil, err
 	}
 	b := &kafkaServer{config: c, java: java, classPath: classPath, nodes: make([]*serverProcess, c.kafka.Brokers)}
-	b.classes = b.archive(version)
+	b.classes = b.describeArchive(version)
 	b.groups.Init(c.kafka.GroupConfigs)
 	if err := b.createMesh(); err != nil {
 		return nil, errors.Join(err, b.mesh.Close(context.WithoutCancel(ctx)))
@@ -191,7 +191,7 @@ func (k *KafkaServer) GuardedAddress() string {
 
 // Pids returns the process IDs of the nodes, with 0 for a node that isn't
 // running.
-func (k *KafkaServer) Pids() []int { return pids(k.backend.running()) }
+func (k *KafkaServer) Pids() []int { return pids(k.backend.processes()) }
 
 // KillNode sends SIGKILL to a node, counted from 0, and leaves it down.
 func (k *KafkaServer) KillNode(n int) error {

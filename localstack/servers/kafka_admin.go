@@ -14,24 +14,24 @@ import (
 	"github.com/onceline/onceline/localstack/internal/proxy"
 )
 
-// admin returns a client that connects to the inter-broker listeners, and so
-// bypasses the fault proxies. The caller must close it.
-func (b *kafkaServer) admin() (*kgo.Client, error) {
+// newAdminClient returns a client that connects to the inter-broker listeners,
+// and so bypasses the fault proxies. The caller must close it.
+func (b *kafkaServer) newAdminClient() (*kgo.Client, error) {
 	seeds := make([]string, len(b.nodes))
 	for n := range seeds {
 		seeds[n] = proxy.Loopback(b.port(n, kafkaInnerPort))
 	}
 	cl, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.DialTimeout(time.Second), kgo.RequestRetries(0),
-		kgo.RetryBackoffFn(func(int) time.Duration { return serverPoll }))
+		kgo.RetryBackoffFn(func(int) time.Duration { return serverPollInterval }))
 	if err != nil {
 		return nil, fmt.Errorf("localstack: kafka: %w", err)
 	}
 	return cl, nil
 }
 
-// kafkaNodes returns the number of brokers in the cluster, or 0 if none responds or there
-// is no controller.
-func kafkaNodes(ctx context.Context, cl *kgo.Client) int {
+// countKafkaBrokers returns the number of brokers in the cluster, or 0 if none
+// responds or there is no controller.
+func countKafkaBrokers(ctx context.Context, cl *kgo.Client) int {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	req := kmsg.NewPtrMetadataRequest()
@@ -45,9 +45,9 @@ func kafkaNodes(ctx context.Context, cl *kgo.Client) int {
 
 // createInitialEntities creates the topics and group configs from the options, at the first start.
 func (b *kafkaServer) createInitialEntities(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, serverReady)
+	ctx, cancel := context.WithTimeout(ctx, serverReadyTimeout)
 	defer cancel()
-	cl, err := b.admin()
+	cl, err := b.newAdminClient()
 	if err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func (b *kafkaServer) createInitialEntities(ctx context.Context) error {
 
 func createTopics(ctx context.Context, cl *kgo.Client, topics config.KafkaTopics) error {
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis = int32(serverReady / time.Millisecond)
+	req.TimeoutMillis = int32(serverReadyTimeout / time.Millisecond)
 	for _, name := range topics.Names {
 		t := kmsg.NewCreateTopicsRequestTopic()
 		t.Topic, t.NumPartitions, t.ReplicationFactor = name, topics.Partitions, -1
@@ -80,7 +80,7 @@ func createTopics(ctx context.Context, cl *kgo.Client, topics config.KafkaTopics
 	for _, t := range resp.Topics {
 		// An existing data directory may already have the topics.
 		if t.ErrorCode != 0 && t.ErrorCode != kerr.TopicAlreadyExists.Code {
-			return kafkaRefused("create topic "+t.Topic, t.ErrorCode, t.ErrorMessage)
+			return kafkaResponseError("create topic "+t.Topic, t.ErrorCode, t.ErrorMessage)
 		}
 	}
 	return nil
@@ -95,13 +95,13 @@ func setGroupConfigs(ctx context.Context, cl *kgo.Client, group string, configs 
 	}
 	for _, r := range resp.Resources {
 		if r.ErrorCode != 0 {
-			return kafkaRefused("configure group "+group, r.ErrorCode, r.ErrorMessage)
+			return kafkaResponseError("configure group "+group, r.ErrorCode, r.ErrorMessage)
 		}
 	}
 	return nil
 }
 
-func kafkaCode(code int16) error { return kerr.ErrorForCode(code) }
+func kafkaCodeError(code int16) error { return kerr.ErrorForCode(code) }
 
 // SetGroupConfigs sets one group's configs on the running cluster, as kafka.GroupConfigs
 // does at the first start. Kafka persists them.
@@ -110,7 +110,7 @@ func (k *KafkaServer) SetGroupConfigs(ctx context.Context, group string, configs
 		return err
 	}
 	defer k.core.Unlock()
-	cl, err := k.backend.admin()
+	cl, err := k.backend.newAdminClient()
 	if err != nil {
 		return err
 	}
@@ -118,13 +118,13 @@ func (k *KafkaServer) SetGroupConfigs(ctx context.Context, group string, configs
 	return setGroupConfigs(ctx, cl, group, configs)
 }
 
-// kafkaRefused returns the error for an error code in a response.
-func kafkaRefused(what string, code int16, message *string) error {
+// kafkaResponseError returns the error for an error code in a response.
+func kafkaResponseError(what string, code int16, message *string) error {
 	text := ""
 	if message != nil {
 		text = ": " + *message
 	}
-	return fmt.Errorf("localstack: kafka: %s: %s%s", what, kafkaCode(code), text)
+	return fmt.Errorf("localstack: kafka: %s: %s%s", what, kafkaCodeError(code), text)
 }
 
 func groupResource(group string, configs map[string]string) kmsg.IncrementalAlterConfigsRequestResource {
@@ -145,13 +145,13 @@ func (k *KafkaServer) Replication(ctx context.Context, topic string, partition i
 		return Replication{}, err
 	}
 	defer k.core.Unlock()
-	cl, err := k.backend.admin()
+	cl, err := k.backend.newAdminClient()
 	if err != nil {
 		return Replication{}, err
 	}
 	defer cl.Close()
 	var agreed *Replication
-	for n, p := range k.backend.running() {
+	for n, p := range k.backend.processes() {
 		if !p.alive() {
 			continue
 		}
@@ -186,7 +186,7 @@ func kafkaReplication(ctx context.Context, node kmsg.Requestor, topic string, pa
 	}
 	for _, t := range resp.Topics {
 		if t.ErrorCode != 0 {
-			return Replication{}, kafkaCode(t.ErrorCode)
+			return Replication{}, kafkaCodeError(t.ErrorCode)
 		}
 		for _, p := range t.Partitions {
 			if int(p.Partition) == partition && p.ErrorCode == 0 && p.Leader >= 0 {

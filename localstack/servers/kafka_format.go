@@ -33,11 +33,11 @@ const (
 	kafkaBootstrap = "bootstrap.checkpoint"
 )
 
-// format initialises a node's data directory, unless that has been done. Kafka's storage
-// tool needs a JVM and a second of CPU time to write two small files. So format caches
-// the bootstrap file, and writes both files itself for later nodes with the same release
-// and configs.
-func (b *kafkaServer) format(ctx context.Context, home string, java []string, file, log string, n int) error {
+// formatDataDir initialises a node's data directory, unless that has been done.
+// Kafka's storage tool needs a JVM and a second of CPU time to write two small
+// files. So formatDataDir caches the bootstrap file, and writes both files
+// itself for later nodes with the same release and configs.
+func (b *kafkaServer) formatDataDir(ctx context.Context, home string, java []string, file, log string, n int) error {
 	data := filepath.Join(home, "data")
 	if _, err := os.Stat(filepath.Join(data, kafkaMeta)); err == nil {
 		return nil
@@ -47,43 +47,44 @@ func (b *kafkaServer) format(ctx context.Context, home string, java []string, fi
 		return b.writeFormat(data, n, bootstrap)
 	}
 	name := fmt.Sprintf("kafka node %d", n)
-	b.config.progress("Apache Kafka %s: formatting node %d", b.config.release, n)
+	b.config.reportProgress("Apache Kafka %s: formatting node %d", b.config.release, n)
 	p, err := serverCommand{name: name + ": format", path: b.java, log: log, dir: home, args: append(slices.Clone(java), append([]string{
-		"-cp", b.classPath, "kafka.tools.StorageTool", "format", "-t", kafkaClusterID, "-c", file}, b.features()...)...)}.run()
+		"-cp", b.classPath, "kafka.tools.StorageTool", "format", "-t", kafkaClusterID, "-c", file}, b.featureArgs()...)...)}.run()
 	if err != nil {
 		return err
 	}
 	if err := p.wait(ctx); err != nil {
 		return fmt.Errorf("localstack: %s: format: %w%s", name, err, p.logTail())
 	}
-	b.prepare(data, prepared)
+	b.cacheBootstrap(data, prepared)
 	return nil
 }
 
-// features returns the storage tool's arguments for the cluster's initial features.
-func (b *kafkaServer) features() []string {
+// featureArgs returns the storage tool's arguments for the cluster's initial
+// features.
+func (b *kafkaServer) featureArgs() []string {
 	return []string{"--feature", fmt.Sprint("transaction.version=", b.config.transaction), "--feature", "share.version=1"}
 }
 
 // bootstrapCachePath returns the path of the cached bootstrap file for this release, features and
 // configs, or "" if there is no cache directory.
 func (b *kafkaServer) bootstrapCachePath() string {
-	dir, err := b.config.cache("kafka")
+	dir, err := b.config.cacheSubdir("kafka")
 	if err != nil {
 		return ""
 	}
 	h := sha256.New()
-	fmt.Fprintf(h, "%s\n%s\n%q\n", b.config.release, b.classPath, b.features())
+	fmt.Fprintf(h, "%s\n%s\n%q\n", b.config.release, b.classPath, b.featureArgs())
 	for _, k := range slices.Sorted(maps.Keys(b.config.kafka.Configs)) {
 		fmt.Fprintf(h, "%s=%s\n", k, b.config.kafka.Configs[k])
 	}
 	return filepath.Join(dir, hex.EncodeToString(h.Sum(nil)[:8]))
 }
 
-// prepare copies the storage tool's bootstrap file from data to the cache path
-// prepared. It does so only if writeFormat can reproduce the rest of the tool's
-// output.
-func (b *kafkaServer) prepare(data, prepared string) {
+// cacheBootstrap copies the storage tool's bootstrap file from data to the
+// cache path prepared. It does so only if writeFormat can reproduce the rest of
+// the tool's output.
+func (b *kafkaServer) cacheBootstrap(data, prepared string) {
 	files, err := os.ReadDir(data)
 	if err != nil || prepared == "" {
 		return
@@ -97,7 +98,7 @@ func (b *kafkaServer) prepare(data, prepared string) {
 		return
 	}
 	if bootstrap, err := os.ReadFile(filepath.Join(data, kafkaBootstrap)); err == nil && len(bootstrap) > 0 {
-		_ = writeWhole(prepared, bootstrap) // on failure, the next node runs the tool again
+		_ = writeFileAtomically(prepared, bootstrap) // on failure, the next node runs the tool again
 	}
 }
 
@@ -112,7 +113,7 @@ func (b *kafkaServer) writeFormat(data string, n int, bootstrap []byte) error {
 		err = os.WriteFile(filepath.Join(data, kafkaBootstrap), bootstrap, 0o600)
 	}
 	if err == nil { // write this file last, because it marks the directory as complete
-		err = writeWhole(filepath.Join(data, kafkaMeta), kafkaMetaText(n, base64.RawURLEncoding.EncodeToString(id)))
+		err = writeFileAtomically(filepath.Join(data, kafkaMeta), kafkaMetaText(n, base64.RawURLEncoding.EncodeToString(id)))
 	}
 	if err != nil {
 		return fmt.Errorf("localstack: kafka node %d: format: %w", n, err)
@@ -136,11 +137,12 @@ func metaKeys(text []byte) (keys []string) {
 	return keys
 }
 
-// archive describes the class archive for this release and its JVM arguments.
-func (b *kafkaServer) archive(java string) *classArchive {
+// describeArchive describes the class archive for this release and its JVM
+// arguments.
+func (b *kafkaServer) describeArchive(java string) *classArchive {
 	who := "Apache Kafka " + b.config.release
 	return &classArchive{
-		name: "kafka-" + b.config.release, who: who, java: b.java, version: java, classPath: b.classPath, alsoBy: b.config.jvm,
+		name: "kafka-" + b.config.release, who: who, java: b.java, version: java, classPath: b.classPath, extraKeyInputs: b.config.jvm,
 		train: b.train,
 	}
 }
@@ -154,15 +156,15 @@ func (b *kafkaServer) train(ctx context.Context, dir string, jvm []string) error
 	if err := t.Start(ctx, dir); err != nil {
 		return err
 	}
-	if err := t.exercise(ctx); err != nil {
-		return errors.Join(err, t.end())
+	if err := t.runTrainingWorkload(ctx); err != nil {
+		return errors.Join(err, t.killRunning())
 	}
-	return t.node(0).finish(ctx)
+	return t.node(0).terminateAndWait(ctx)
 }
 
-// exercise produces a record in a transaction, consumes it in a consumer group and
-// commits its offset.
-func (b *kafkaServer) exercise(ctx context.Context) error {
+// runTrainingWorkload produces a record in a transaction, consumes it in a
+// consumer group and commits its offset.
+func (b *kafkaServer) runTrainingWorkload(ctx context.Context) error {
 	open := func(opts ...kgo.Opt) (*kgo.Client, error) {
 		return kgo.NewClient(append(opts, kgo.SeedBrokers(b.Direct()), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)
 	}

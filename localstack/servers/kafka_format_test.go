@@ -28,11 +28,11 @@ func TestKafkaFormatIsKept(t *testing.T) {
 		t.Fatal(err)
 	}
 	b := preparedKafka(dir, 2, map[string]string{"a": "1"})
-	b.prepare(made, b.bootstrapCachePath())
+	b.cacheBootstrap(made, b.bootstrapCachePath())
 	seen := map[string]bool{}
 	for n := range 3 {
 		home := filepath.Join(dir, "node-"+string(rune('0'+n)))
-		if err := b.format(t.Context(), home, nil, "", "", n); err != nil { // there is no tool here
+		if err := b.formatDataDir(t.Context(), home, nil, "", "", n); err != nil { // there is no tool here
 			t.Fatal(err)
 		}
 		features, err := os.ReadFile(filepath.Join(home, "data", kafkaBootstrap))
@@ -66,7 +66,7 @@ func TestKafkaFormatIsKept(t *testing.T) {
 		if err := errors.Join(os.CopyFS(strange, os.DirFS(made)), os.WriteFile(filepath.Join(strange, file.file), []byte(file.text), 0o600)); err != nil {
 			t.Fatal(err)
 		}
-		other.prepare(strange, other.bootstrapCachePath())
+		other.cacheBootstrap(strange, other.bootstrapCachePath())
 		if _, err := os.Stat(other.bootstrapCachePath()); err == nil {
 			t.Errorf("%s: it was kept", name)
 		}

@@ -24,7 +24,7 @@ type kafkaServer struct {
 	java, classPath string
 	classes         *classArchive           // nil to start without a class archive
 	groups          kafkaproxy.GroupConfigs // group configs for the proxies; Kafka persists its own copy
-	settled         bool                    // the initial topics and group configs have been created
+	entitiesCreated bool                    // the initial topics and group configs have been created
 
 	mesh *proxy.Mesh // the proxies between the nodes; nil without Partitionable
 
@@ -39,7 +39,7 @@ func (b *kafkaServer) node(n int) *serverProcess {
 	return b.nodes[n]
 }
 
-func (b *kafkaServer) running() []*serverProcess {
+func (b *kafkaServer) processes() []*serverProcess {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.Clone(b.nodes)
@@ -69,26 +69,26 @@ func (b *kafkaServer) createMesh() (err error) {
 	if !b.config.partitionable || len(b.nodes) < 2 {
 		return nil
 	}
-	of := make([]int, kafkaMeshed*len(b.nodes))
+	of := make([]int, kafkaPeerPorts*len(b.nodes))
 	for port := range of {
-		of[port] = port / kafkaMeshed
+		of[port] = port / kafkaPeerPorts
 	}
-	b.mesh, err = proxy.NewMesh(len(b.nodes), func() []int { return pids(b.running()) }, of, func(port int) (net.Conn, error) {
-		return net.Dial("tcp", proxy.Loopback(b.port(port/kafkaMeshed, kafkaInnerPort+port%kafkaMeshed)))
+	b.mesh, err = proxy.NewMesh(len(b.nodes), func() []int { return pids(b.processes()) }, of, func(port int) (net.Conn, error) {
+		return net.Dial("tcp", proxy.Loopback(b.port(port/kafkaPeerPorts, kafkaInnerPort+port%kafkaPeerPorts)))
 	})
 	return err
 }
 
-// kafkaMeshed is the number of ports per node that other nodes connect to: the
+// kafkaPeerPorts is the number of ports per node that other nodes connect to: the
 // inter-broker port and the controller port.
-const kafkaMeshed = kafkaPorts - kafkaInnerPort
+const kafkaPeerPorts = kafkaPorts - kafkaInnerPort
 
 // peerPort returns the port that other nodes use to connect to a node.
 func (b *kafkaServer) peerPort(node, which int) int {
 	if b.mesh == nil {
 		return b.port(node, which)
 	}
-	return b.mesh.Port(node*kafkaMeshed + which - kafkaInnerPort)
+	return b.mesh.Port(node*kafkaPeerPorts + which - kafkaInnerPort)
 }
 
 func (b *kafkaServer) dial(broker int, _ net.Addr) (net.Conn, error) {
@@ -118,15 +118,15 @@ func (b *kafkaServer) Start(ctx context.Context, dir string) error {
 		all[n] = n
 	}
 	if err := b.startNodes(ctx, dir, all...); err != nil {
-		return errors.Join(err, b.end())
+		return errors.Join(err, b.killRunning())
 	}
-	if !b.settled {
+	if !b.entitiesCreated {
 		if err := b.createInitialEntities(ctx); err != nil {
-			return errors.Join(err, b.end())
+			return errors.Join(err, b.killRunning())
 		}
-		b.settled = true
+		b.entitiesCreated = true
 	}
-	b.config.progress("Apache Kafka %s: ready", b.config.release)
+	b.config.reportProgress("Apache Kafka %s: ready", b.config.release)
 	return nil
 }
 
@@ -143,17 +143,17 @@ func (b *kafkaServer) startNodes(ctx context.Context, dir string, nodes ...int) 
 			running++
 		}
 	}
-	admin, err := b.admin()
+	admin, err := b.newAdminClient()
 	if err != nil {
 		return err
 	}
 	defer admin.Close()
 	exited := func(n int) bool { return !b.node(n).alive() }
 	for _, n := range nodes {
-		if err := b.node(n).await(ctx, func(ctx context.Context) bool {
+		if err := b.node(n).awaitReady(ctx, func(ctx context.Context) bool {
 			// Stop waiting if any node has exited, because the cluster can then
 			// never become complete.
-			return slices.ContainsFunc(nodes, exited) || accepting(ctx, b.port(n, kafkaClientPort)) && accepting(ctx, b.port(n, kafkaInnerPort)) && kafkaNodes(ctx, admin) >= running
+			return slices.ContainsFunc(nodes, exited) || acceptsConnections(ctx, b.port(n, kafkaClientPort)) && acceptsConnections(ctx, b.port(n, kafkaInnerPort)) && countKafkaBrokers(ctx, admin) >= running
 		}); err != nil {
 			return err
 		}
@@ -180,11 +180,11 @@ func (b *kafkaServer) startNode(ctx context.Context, dir string, n int) error {
 		"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Dorg.slf4j.simpleLogger.showDateTime=true",
 	}, b.config.jvm...)
 	sharing := b.config.classArchiveArgs(ctx, b.classes)
-	if err := b.format(ctx, home, java, file, log, n); err != nil {
+	if err := b.formatDataDir(ctx, home, java, file, log, n); err != nil {
 		return err
 	}
 	java = append(append(java, sharing...), "-cp", b.classPath)
-	b.config.progress("Apache Kafka %s: starting node %d", b.config.release, n)
+	b.config.reportProgress("Apache Kafka %s: starting node %d", b.config.release, n)
 	p, err := serverCommand{name: name, path: b.java, log: log, dir: home, args: append(java, "kafka.Kafka", file)}.run()
 	if err != nil {
 		return err
@@ -227,9 +227,9 @@ func (b *kafkaServer) properties(n int, data string) []byte {
 	return []byte(strings.Join(lines, "\n") + "\n")
 }
 
-// stragglers is how long Stop waits for the remaining nodes after the quorum is
-// lost, before it kills them.
-const stragglers = 5 * time.Second
+// stopGracePeriod is how long Stop waits for the remaining nodes after the
+// quorum is lost, before it kills them.
+const stopGracePeriod = 5 * time.Second
 
 // Stop stops all nodes concurrently. A node notifies the controllers that it is stopping,
 // and waits up to five minutes for a response, which never comes once the quorum is lost.
@@ -247,7 +247,7 @@ func (b *kafkaServer) Stop(ctx context.Context) error {
 	for range len(b.nodes) - len(b.nodes)/2 { // wait until the quorum is lost
 		<-gone
 	}
-	late := time.AfterFunc(stragglers, func() { _ = b.end() })
+	late := time.AfterFunc(stopGracePeriod, func() { _ = b.killRunning() })
 	stopping.Wait()
 	late.Stop()
 	return errors.Join(errs...)
@@ -255,15 +255,15 @@ func (b *kafkaServer) Stop(ctx context.Context) error {
 
 // Discard kills all nodes when their data is no longer needed. Stopping three
 // nodes cleanly takes over 5 s.
-func (b *kafkaServer) Discard(context.Context) error { return b.end() }
+func (b *kafkaServer) Discard(context.Context) error { return b.killRunning() }
 
 // Kill sends SIGKILL to all running nodes.
 func (b *kafkaServer) Kill(context.Context) error {
-	return killAll("kafka", b.running())
+	return killAll("kafka", b.processes())
 }
 
-// end kills the running nodes.
-func (b *kafkaServer) end() error {
+// killRunning kills the running nodes.
+func (b *kafkaServer) killRunning() error {
 	var errs []error
 	for n := range b.nodes {
 		if p := b.node(n); p.alive() {

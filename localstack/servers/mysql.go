@@ -49,7 +49,7 @@ func StartMySQL(ctx context.Context, options ...ServerOption) (*Database, error)
 				return serverCommand{name: "mysqld", path: path, dir: dir, as: as, log: filepath.Join(dir, "server.log"),
 					args: slices.Concat(settings, []string{"--datadir=" + data, "--tmpdir=" + dir}, args)}
 			}
-			if err := empty.fill(data, as, func() error { return prepare(dir, with("--initialize-insecure")) }); err != nil {
+			if err := empty.createDataDir(data, as, func() error { return runInitOnce(dir, with("--initialize-insecure")) }); err != nil {
 				return serverCommand{}, err
 			}
 			return with("--bind-address=127.0.0.1", fmt.Sprint("--port=", port), "--socket="+filepath.Join(dir, "socket"),

@@ -77,7 +77,7 @@ func StartNATSCluster(ctx context.Context, nodes int, options ...config.NATSOpti
 			of[n] = n
 		}
 		var err error
-		if b.mesh, err = proxy.NewMesh(nodes, b.started, of, func(n int) (net.Conn, error) { return net.Dial("tcp", proxy.Loopback(b.port(nodes+n))) }); err != nil {
+		if b.mesh, err = proxy.NewMesh(nodes, b.lastPids, of, func(n int) (net.Conn, error) { return net.Dial("tcp", proxy.Loopback(b.port(nodes+n))) }); err != nil {
 			return nil, errors.Join(err, e.Close(context.Background()))
 		}
 		e.Mesh = b.mesh
@@ -98,9 +98,9 @@ func (c *NATSCluster) Pids() []int {
 	return ids
 }
 
-// started returns the nodes' process IDs, including those of nodes that are still
-// starting, because nodes connect to each other before they are ready.
-func (b *natsCluster) started() []int {
+// lastPids returns the nodes' process IDs, including those of nodes that are
+// still starting, because nodes connect to each other before they are ready.
+func (b *natsCluster) lastPids() []int {
 	ids := make([]int, len(b.nodes))
 	for n, child := range b.nodes {
 		ids[n] = child.LastPid()
@@ -161,7 +161,7 @@ func (c *NATSCluster) StartNode(ctx context.Context, n int) error {
 		if err := b.Start(ctx, filepath.Join(c.core.Dir, b.node.Name)); err != nil {
 			return err
 		}
-		return c.backend.await(ctx, b)
+		return c.backend.awaitJetStream(ctx, b)
 	})
 }
 
@@ -215,23 +215,24 @@ func (b *natsCluster) Start(ctx context.Context, dir string) error {
 	err = errors.Join(errs...)
 	for _, child := range b.nodes {
 		if err == nil {
-			err = b.await(ctx, child)
+			err = b.awaitJetStream(ctx, child)
 		}
 	}
 	if err != nil {
-		return errors.Join(err, b.end(ctx))
+		return errors.Join(err, b.killRunning(ctx))
 	}
 	return nil
 }
 
-// await polls a node until JetStream responds, which requires a cluster leader.
-func (b *natsCluster) await(ctx context.Context, child *natsChild) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, serverReady, fmt.Errorf("JetStream has no leader within %v", serverReady))
+// awaitJetStream polls a node until JetStream responds, which requires a
+// cluster leader.
+func (b *natsCluster) awaitJetStream(ctx context.Context, child *natsChild) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, serverReadyTimeout, fmt.Errorf("JetStream has no leader within %v", serverReadyTimeout))
 	defer cancel()
-	tick := time.NewTicker(serverPoll)
+	tick := time.NewTicker(serverPollInterval)
 	defer tick.Stop()
 	for {
-		if b.answers(ctx, child.node.Client) {
+		if b.jetStreamResponds(ctx, child.node.Client) {
 			return nil
 		}
 		select {
@@ -242,7 +243,7 @@ func (b *natsCluster) await(ctx context.Context, child *natsChild) error {
 	}
 }
 
-func (b *natsCluster) answers(ctx context.Context, port int) bool {
+func (b *natsCluster) jetStreamResponds(ctx context.Context, port int) bool {
 	nc, err := nats.Connect("nats://"+proxy.Loopback(port), nats.Timeout(time.Second), nats.NoReconnect(),
 		nats.UserInfo(b.config.User, b.config.Password), nats.Token(b.config.Token))
 	if err != nil {
@@ -274,10 +275,10 @@ func (b *natsCluster) Kill(ctx context.Context) error {
 	if !slices.ContainsFunc(b.nodes, func(c *natsChild) bool { return c.Pid() != 0 }) {
 		return errors.New("localstack: nats is not running")
 	}
-	return b.end(ctx)
+	return b.killRunning(ctx)
 }
 
-func (b *natsCluster) end(ctx context.Context) error {
+func (b *natsCluster) killRunning(ctx context.Context) error {
 	var errs []error
 	for _, child := range b.nodes {
 		if child.Pid() != 0 {
@@ -336,7 +337,7 @@ func (c *NATSCluster) replication(ctx context.Context, what string, lookUp natsL
 		return Replication{}, err
 	}
 	defer c.core.Unlock()
-	info, err := c.backend.info(ctx, c.DirectURL(), lookUp)
+	info, err := c.backend.queryClusterInfo(ctx, c.DirectURL(), lookUp)
 	if err != nil {
 		return Replication{}, fmt.Errorf("localstack: nats: replication of %s: %w", what, err)
 	}
@@ -345,24 +346,25 @@ func (c *NATSCluster) replication(ctx context.Context, what string, lookUp natsL
 		return Replication{}, fmt.Errorf("localstack: nats: %s has the unknown leader %q", what, info.Leader)
 	}
 	for _, peer := range info.Replicas {
-		if !peer.Offline && peer.Lag <= natsLag {
+		if !peer.Offline && peer.Lag <= natsMaxLag {
 			r.InSync++
 		}
 	}
 	return r, nil
 }
 
-// natsLag is how many entries a replica may lag and still count as in sync. A replica
-// always lags a little while messages are being published.
-const natsLag = 100
+// natsMaxLag is how many entries a replica may lag and still count as in sync.
+// A replica always lags a little while messages are being published.
+const natsMaxLag = 100
 
-// natsAsk is the timeout of one query. A query sent while the stream has no leader never
-// gets a response, even after a new leader is elected (NATS-F-44).
-const natsAsk = time.Second
+// natsQueryTimeout is the timeout of one query. A query sent while the stream
+// has no leader never gets a response, even after a new leader is elected
+// (NATS-F-44).
+const natsQueryTimeout = time.Second
 
-// info queries the entity's leader for its cluster information.
-func (b *natsCluster) info(ctx context.Context, url string, lookUp natsLookUp) (*jetstream.ClusterInfo, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, natsAsk, errors.New("it has no leader, or no node responds"))
+// queryClusterInfo queries the entity's leader for its cluster information.
+func (b *natsCluster) queryClusterInfo(ctx context.Context, url string, lookUp natsLookUp) (*jetstream.ClusterInfo, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, natsQueryTimeout, errors.New("it has no leader, or no node responds"))
 	defer cancel()
 	nc, err := nats.Connect(url, nats.Timeout(time.Second), nats.NoReconnect(),
 		nats.UserInfo(b.config.User, b.config.Password), nats.Token(b.config.Token))

@@ -73,15 +73,15 @@ func ServerDataDir(dir string) ServerOption { return func(c *serverConfig) { c.d
 // "onceline" in the user's cache directory. Several processes may share it.
 func CacheDir(dir string) ServerOption { return func(c *serverConfig) { c.cacheDir = dir } }
 
-func (c *serverConfig) progress(format string, a ...any) {
+func (c *serverConfig) reportProgress(format string, a ...any) {
 	if c.report != nil {
 		c.report(fmt.Sprintf(format, a...))
 	}
 }
 
-// cache returns the named subdirectory of the cache directory, and creates it if
-// necessary.
-func (c *serverConfig) cache(name string) (string, error) {
+// cacheSubdir returns the named subdirectory of the cache directory, and
+// creates it if necessary.
+func (c *serverConfig) cacheSubdir(name string) (string, error) {
 	dir := c.cacheDir
 	if dir == "" {
 		user, err := os.UserCacheDir()

@@ -11,8 +11,8 @@ import (
 	"github.com/onceline/onceline/localstack/internal/proxy"
 )
 
-// accepting reports whether something listens on a port of 127.0.0.1.
-func accepting(ctx context.Context, port int) bool {
+// acceptsConnections reports whether something listens on a port of 127.0.0.1.
+func acceptsConnections(ctx context.Context, port int) bool {
 	d := net.Dialer{Timeout: time.Second}
 	c, err := d.DialContext(ctx, "tcp", proxy.Loopback(port))
 	return err == nil && c.Close() == nil
@@ -23,8 +23,8 @@ func accepting(ctx context.Context, port int) bool {
 // port was chosen, and any outgoing connection could take an ephemeral port in
 // the meantime.
 const (
-	lowestPort = 16384
-	manyPorts  = 16384
+	lowestPort    = 16384
+	portRangeSize = 16384
 )
 
 // portAt is the offset from lowestPort of the last port that was tried. It
@@ -33,13 +33,13 @@ const (
 // same ports.
 var portAt atomic.Uint32
 
-func init() { portAt.Store(rand.Uint32N(manyPorts)) }
+func init() { portAt.Store(rand.Uint32N(portRangeSize)) }
 
 // listenLow listens on the next free port from lowestPort on. After 1,000
 // failed tries it lets the system choose a port.
 func listenLow() (net.Listener, error) {
 	for range 1000 {
-		port := lowestPort + int(portAt.Add(1)%manyPorts)
+		port := lowestPort + int(portAt.Add(1)%portRangeSize)
 		// Bind the UDP port with the same number, to reserve the number until
 		// the server has started. Otherwise another process that uses this
 		// package could choose it too, and mistake our server for its own.
@@ -47,7 +47,7 @@ func listenLow() (net.Listener, error) {
 		if err != nil {
 			continue
 		}
-		time.AfterFunc(serverReady, func() { reservation.Close() })
+		time.AfterFunc(serverReadyTimeout, func() { reservation.Close() })
 		if ln, err := net.Listen("tcp", proxy.Loopback(port)); err == nil {
 			return ln, nil
 		}

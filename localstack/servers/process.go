@@ -25,11 +25,11 @@ func (p *serverProcess) wait(ctx context.Context) error {
 	}
 }
 
-// finish sends SIGTERM and waits for the process to exit. Unlike stop, it has
-// no timeout other than ctx, so that the process has time to write its files. A
-// non-zero exit status is not an error, because Java exits with 143 after
-// SIGTERM. Being killed by a signal is an error.
-func (p *serverProcess) finish(ctx context.Context) error {
+// terminateAndWait sends SIGTERM and waits for the process to exit. Unlike
+// stop, it has no timeout other than ctx, so that the process has time to write
+// its files. A non-zero exit status is not an error, because Java exits with
+// 143 after SIGTERM. Being killed by a signal is an error.
+func (p *serverProcess) terminateAndWait(ctx context.Context) error {
 	p.terminate()
 	select {
 	case <-p.exited:
@@ -64,18 +64,18 @@ type serverCommand struct {
 // Timeouts for starting and stopping a server, and the polling interval. A context can
 // end a wait earlier.
 const (
-	serverReady = 3 * time.Minute
-	serverStop  = 30 * time.Second
-	serverPoll  = 25 * time.Millisecond
+	serverReadyTimeout = 3 * time.Minute
+	serverStopTimeout  = 30 * time.Second
+	serverPollInterval = 25 * time.Millisecond
 )
 
-// await polls until the server is ready. It returns an error if ctx ends, serverReady
-// passes or the server exits. In the first two cases the server is still running, and the
-// caller must stop it.
-func (p *serverProcess) await(ctx context.Context, ready func(ctx context.Context) bool) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, serverReady, fmt.Errorf("not ready within %v", serverReady))
+// awaitReady polls until the server is ready. It returns an error if ctx ends,
+// serverReadyTimeout passes or the server exits. In the first two cases the
+// server is still running, and the caller must stop it.
+func (p *serverProcess) awaitReady(ctx context.Context, ready func(ctx context.Context) bool) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, serverReadyTimeout, fmt.Errorf("not ready within %v", serverReadyTimeout))
 	defer cancel()
-	tick := time.NewTicker(serverPoll)
+	tick := time.NewTicker(serverPollInterval)
 	defer tick.Stop()
 	for {
 		if ready(ctx) {
@@ -93,12 +93,12 @@ func (p *serverProcess) await(ctx context.Context, ready func(ctx context.Contex
 
 // startError returns the error for a server that exited before it was ready.
 func (p *serverProcess) startError() error {
-	return fmt.Errorf("localstack: %s exited during its start: %w%s", p.name, p.exit(), p.logTail())
+	return fmt.Errorf("localstack: %s exited during its start: %w%s", p.name, p.exitError(), p.logTail())
 }
 
-// exit returns the process's exit status as a non-nil error. The process must have
-// exited.
-func (p *serverProcess) exit() error {
+// exitError returns the process's exit status as a non-nil error. The process
+// must have exited.
+func (p *serverProcess) exitError() error {
 	if p.err == nil {
 		return errors.New("exit status 0")
 	}
@@ -122,8 +122,8 @@ func (p *serverProcess) logTail() string {
 	return ""
 }
 
-// stop stops the process cleanly, and kills it if ctx ends or serverStop passes first. It
-// does nothing if p is nil or has exited.
+// stop stops the process cleanly, and kills it if ctx ends or serverStopTimeout
+// passes first. It does nothing if p is nil or has exited.
 func (p *serverProcess) stop(ctx context.Context) error {
 	return p.stopBy(ctx, nil)
 }
@@ -133,7 +133,7 @@ func (p *serverProcess) stopBy(ctx context.Context, ask func(*serverProcess)) er
 	if p == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, serverStop, fmt.Errorf("not stopped within %v", serverStop))
+	ctx, cancel := context.WithTimeoutCause(ctx, serverStopTimeout, fmt.Errorf("not stopped within %v", serverStopTimeout))
 	defer cancel()
 	select {
 	case <-p.exited:

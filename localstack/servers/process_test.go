@@ -83,7 +83,7 @@ func TestServerProcess(t *testing.T) {
 	never := func(context.Context) bool { return false }
 
 	failed := start("echo no licence; exit 3")
-	if err := failed.await(t.Context(), never); err == nil || !strings.Contains(err.Error(), "exit status 3") || !strings.Contains(err.Error(), "no licence") {
+	if err := failed.awaitReady(t.Context(), never); err == nil || !strings.Contains(err.Error(), "exit status 3") || !strings.Contains(err.Error(), "no licence") {
 		t.Errorf("a server that ends while it starts: %v", err)
 	}
 	if err := failed.kill(); err == nil {
@@ -94,7 +94,7 @@ func TestServerProcess(t *testing.T) {
 	within(t, "the trap", func() bool { _, err := os.Stat(filepath.Join(dir, "up")); return err == nil })
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	if err := deaf.await(ctx, never); !errors.Is(err, context.DeadlineExceeded) || !deaf.alive() {
+	if err := deaf.awaitReady(ctx, never); !errors.Is(err, context.DeadlineExceeded) || !deaf.alive() {
 		t.Errorf("waiting for a server: %v", err)
 	}
 	if err := deaf.stop(ctx); !errors.Is(err, context.DeadlineExceeded) || deaf.alive() {

@@ -24,12 +24,12 @@ type serverProcess struct {
 	err       error         // the result of Wait; valid once exited is closed
 }
 
-// watched is a shell script that runs a program together with a watchdog. The
-// watchdog kills the whole process group when the pipe on descriptor 3 closes,
-// which happens however this process exits. Linux's parent-death signal is not
-// enough: it doesn't reach the program's children, and it is also sent when
-// only the thread that started the program exits.
-const watched = `(trap '' HUP INT TERM; read _ <&3; kill -9 0) </dev/null >/dev/null 2>&1 & exec "$@" 3<&-`
+// watchdogScript is a shell script that runs a program together with a
+// watchdog. The watchdog kills the whole process group when the pipe on
+// descriptor 3 closes, which happens however this process exits. Linux's
+// parent-death signal is not enough: it doesn't reach the program's children,
+// and it is also sent when only the thread that started the program exits.
+const watchdogScript = `(trap '' HUP INT TERM; read _ <&3; kill -9 0) </dev/null >/dev/null 2>&1 & exec "$@" 3<&-`
 
 // run starts the server in a process group of its own. It ends when this process
 // does.
@@ -44,7 +44,7 @@ func (c serverCommand) run() (*serverProcess, error) {
 		return nil, fmt.Errorf("localstack: %s: %w", c.name, err)
 	}
 	defer guard.Close()
-	cmd := exec.Command("/bin/sh", append([]string{"-c", watched, c.name, c.path}, c.args...)...)
+	cmd := exec.Command("/bin/sh", append([]string{"-c", watchdogScript, c.name, c.path}, c.args...)...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = c.dir, log, log
 	cmd.Env = append(os.Environ(), c.env...)
 	cmd.ExtraFiles = []*os.File{guard}
@@ -89,7 +89,7 @@ func (p *serverProcess) signalAndResume(s syscall.Signal) {
 func (p *serverProcess) kill() error {
 	select {
 	case <-p.exited:
-		return fmt.Errorf("localstack: %s had already exited: %w%s", p.name, p.exit(), p.logTail())
+		return fmt.Errorf("localstack: %s had already exited: %w%s", p.name, p.exitError(), p.logTail())
 	default:
 	}
 	_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL)
@@ -104,14 +104,14 @@ func pauseProcess(p *os.Process) error {
 		return err
 	}
 	for begun := time.Now(); hasRunningThread(p.Pid); time.Sleep(time.Millisecond) {
-		if time.Since(begun) > pauseWithin {
-			return fmt.Errorf("localstack: process %d still runs %s after SIGSTOP", p.Pid, pauseWithin)
+		if time.Since(begun) > pauseTimeout {
+			return fmt.Errorf("localstack: process %d still runs %s after SIGSTOP", p.Pid, pauseTimeout)
 		}
 	}
 	return nil
 }
 
-const pauseWithin = 10 * time.Second
+const pauseTimeout = 10 * time.Second
 
 // hasRunningThread reports whether any thread of a process is neither stopped nor dead. It returns
 // false if the system has no /proc.

@@ -42,7 +42,7 @@ func StartPubSubEmulator(ctx context.Context, options ...ServerOption) (*Server,
 			return serverCommand{name: "pubsub emulator", path: java, dir: dir, log: filepath.Join(dir, "server.log"), args: []string{
 				"-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-jar", jar, "--host=127.0.0.1", fmt.Sprint("--port=", port)}}, nil
 		},
-		ready: accepting,
+		ready: acceptsConnections,
 		front: func(address string) (serverFront, error) {
 			return pubsubproxy.New(address, &e.Faults, &e.Tracer, e.DisconnectClient)
 		},

@@ -108,7 +108,7 @@ func StartRabbitMQServer(ctx context.Context, options ...RabbitMQServerOption) (
 	}
 	b := &rabbitServer{config: c, nodes: make([]*serverProcess, c.nodes)}
 	var err error
-	if b.programs, err = c.find(ctx); err != nil {
+	if b.programs, err = c.findPrograms(ctx); err != nil {
 		return nil, err
 	}
 	e := &emulator.Core{Broker: emulator.RabbitMQName, IsReal: true, Backend: b, CheckAPI: rabbitmqproxy.CheckAPI}
@@ -133,9 +133,9 @@ func StartRabbitMQServer(ctx context.Context, options ...RabbitMQServerOption) (
 // rabbitPrograms are the paths of a server and of the Erlang that runs it.
 type rabbitPrograms struct{ server, erl, epmd string }
 
-// find locates the programs. It prefers an Erlang in the server's directory, because that
-// one belongs to the server.
-func (c *rabbitServerConfig) find(ctx context.Context) (p rabbitPrograms, err error) {
+// findPrograms locates the programs. It prefers an Erlang in the server's
+// directory, because that one belongs to the server.
+func (c *rabbitServerConfig) findPrograms(ctx context.Context) (p rabbitPrograms, err error) {
 	first := func(places ...string) string {
 		for _, at := range places {
 			if path, missing := exec.LookPath(at); missing == nil {
@@ -149,7 +149,7 @@ func (c *rabbitServerConfig) find(ctx context.Context) (p rabbitPrograms, err er
 	}
 	switch named := os.Getenv("ONCELINE_RABBITMQ_SERVER"); {
 	case c.release != "":
-		bin, err := c.conda(ctx, "rabbitmq-server", c.release)
+		bin, err := c.condaEnvironment(ctx, "rabbitmq-server", c.release)
 		if err != nil {
 			return p, err
 		}
@@ -166,7 +166,7 @@ func (c *rabbitServerConfig) find(ctx context.Context) (p rabbitPrograms, err er
 
 // Pids returns the process IDs of the nodes, with 0 for a node that isn't
 // running.
-func (r *RabbitMQServer) Pids() []int { return pids(r.backend.running()) }
+func (r *RabbitMQServer) Pids() []int { return pids(r.backend.processes()) }
 
 // KillNode sends SIGKILL to a node, counted from 0, and leaves it down.
 func (r *RabbitMQServer) KillNode(n int) error {
@@ -211,7 +211,7 @@ func (r *RabbitMQServer) StartNode(ctx context.Context, n int) error {
 }
 
 func (r *RabbitMQServer) atNode(n int, do func(*serverProcess) error) error {
-	return r.core.AtNode(n, func() error { return do(r.backend.running()[n]) })
+	return r.core.AtNode(n, func() error { return do(r.backend.processes()[n]) })
 }
 
 // Replication returns the leader and the replica count of a queue or stream in the
@@ -280,7 +280,7 @@ func (b *rabbitServer) eval(ctx context.Context, expression string) (string, err
 	defer cancel()
 	args := []string{"-noinput", "-hidden", "-boot", "no_dot_erlang", "-sname", rabbitNodePrefix + "asks" + rabbitNodeHost,
 		"-kernel", "inet_dist_use_interface", "{127,0,0,1}", "-eval", rabbitEval, "-extra", expression}
-	for n, p := range b.running() {
+	for n, p := range b.processes() {
 		if p.alive() {
 			args = append(args, rabbitNode(n))
 		}

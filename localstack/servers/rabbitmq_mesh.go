@@ -35,7 +35,7 @@ func (b *rabbitServer) createMesh() (err error) {
 	for n := range of {
 		of[n] = n
 	}
-	if b.mesh, err = proxy.NewMesh(len(of), func() []int { return pids(b.running()) }, of, func(n int) (net.Conn, error) {
+	if b.mesh, err = proxy.NewMesh(len(of), func() []int { return pids(b.processes()) }, of, func(n int) (net.Conn, error) {
 		return net.Dial("tcp", proxy.Loopback(b.port(n, rabbitDistPort)))
 	}); err != nil {
 		return err
@@ -60,14 +60,14 @@ const (
 	mapperNames      = 110 // request; the response begins with the mapper's port, in four bytes
 	mapperPortPlease = 122 // request with a node's short name
 	mapperPort2Resp  = 119 // its response: this byte, 0 for success, and the port in two bytes
-	mapperMost       = 1024
+	mapperMaxMessage = 1024
 )
 
 // serveMapper proxies an epmd connection and rewrites the ports in its responses. A
 // node's port becomes the mesh's port. The mapper's own port becomes the proxy's, because
 // a client rejects a response that names a port other than the one it dialled.
 func (b *rabbitServer) serveMapper(l *proxy.Link) {
-	request := make([]byte, mapperMost) // begins with a two-byte length and a one-byte type
+	request := make([]byte, mapperMaxMessage) // begins with a two-byte length and a one-byte type
 	n, err := io.ReadAtLeast(l.Client, request, 3)
 	if err != nil {
 		return
@@ -76,7 +76,7 @@ func (b *rabbitServer) serveMapper(l *proxy.Link) {
 		return
 	}
 	if kind := request[2]; kind == mapperPortPlease || kind == mapperNames {
-		answer := make([]byte, mapperMost)
+		answer := make([]byte, mapperMaxMessage)
 		got, err := io.ReadAtLeast(l.Server, answer, 4)
 		if err != nil && err != io.ErrUnexpectedEOF { // the response for an unknown name has only two bytes
 			return

@@ -54,7 +54,7 @@ func (b *rabbitServer) port(node, which int) int {
 	return b.ports[1+node*rabbitPorts+which]
 }
 
-func (b *rabbitServer) running() []*serverProcess {
+func (b *rabbitServer) processes() []*serverProcess {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.Clone(b.nodes)
@@ -118,9 +118,9 @@ func (b *rabbitServer) Start(ctx context.Context, dir string) error {
 		err = b.startNodes(ctx, all...)
 	}
 	if err != nil {
-		return errors.Join(err, b.end())
+		return errors.Join(err, b.killRunning())
 	}
-	b.config.progress("RabbitMQ %s: ready", b.version)
+	b.config.reportProgress("RabbitMQ %s: ready", b.version)
 	return nil
 }
 
@@ -146,7 +146,7 @@ func (b *rabbitServer) startMapper() error {
 
 // startNodes starts nodes and waits until they accept clients.
 func (b *rabbitServer) startNodes(ctx context.Context, nodes ...int) error {
-	if err := b.mapper.await(ctx, func(ctx context.Context) bool { return accepting(ctx, b.ports[0]) }); err != nil {
+	if err := b.mapper.awaitReady(ctx, func(ctx context.Context) bool { return acceptsConnections(ctx, b.ports[0]) }); err != nil {
 		return err
 	}
 	for _, n := range nodes {
@@ -155,9 +155,9 @@ func (b *rabbitServer) startNodes(ctx context.Context, nodes ...int) error {
 		}
 	}
 	for _, n := range nodes {
-		if err := b.running()[n].await(ctx, func(ctx context.Context) bool {
+		if err := b.processes()[n].awaitReady(ctx, func(ctx context.Context) bool {
 			version := amqpVersion(ctx, b.port(n, rabbitAMQPPort))
-			if version == "" || !accepting(ctx, b.port(n, rabbitStreamPort)) {
+			if version == "" || !acceptsConnections(ctx, b.port(n, rabbitStreamPort)) {
 				return false
 			}
 			b.version = version
@@ -175,8 +175,8 @@ func (b *rabbitServer) startNode(n int) error {
 		return fmt.Errorf("localstack: rabbitmq: %w", err)
 	}
 	files := map[string]string{
-		"rabbitmq.conf":   b.conf(n),
-		"advanced.config": b.advanced(),
+		"rabbitmq.conf":   b.mainConfig(n),
+		"advanced.config": b.advancedConfig(),
 		"enabled_plugins": "[" + strings.Join(b.config.plugins, ",") + "].\n",
 	}
 	for name, text := range files {
@@ -184,7 +184,7 @@ func (b *rabbitServer) startNode(n int) error {
 			return fmt.Errorf("localstack: rabbitmq: %w", err)
 		}
 	}
-	b.config.progress("RabbitMQ: starting node %d", n)
+	b.config.reportProgress("RabbitMQ: starting node %d", n)
 	p, err := serverCommand{
 		name: fmt.Sprintf("rabbitmq node %d", n), path: b.programs.server, dir: home, log: filepath.Join(home, "server.log"), yields: true,
 		env: append(slices.Concat(b.environment(), b.preloadEnv(home)),
@@ -233,8 +233,8 @@ const (
 
 func rabbitNode(n int) string { return fmt.Sprint(rabbitNodePrefix, n, rabbitNodeHost) }
 
-// conf returns the contents of node n's rabbitmq.conf.
-func (b *rabbitServer) conf(n int) string {
+// mainConfig returns the contents of node n's rabbitmq.conf.
+func (b *rabbitServer) mainConfig(n int) string {
 	entries := map[string]string{
 		"log.console.level":        "warning",
 		"disk_free_limit.absolute": "1MB",
@@ -260,9 +260,9 @@ func (b *rabbitServer) conf(n int) string {
 	return strings.Join(lines, "")
 }
 
-// advanced returns advanced.config, which has the settings that rabbitmq.conf can't
-// express.
-func (b *rabbitServer) advanced() string {
+// advancedConfig returns advanced.config, which has the settings that
+// rabbitmq.conf can't express.
+func (b *rabbitServer) advancedConfig() string {
 	entries := "{stream_sac_disconnected_timeout, 3000}" // a minute by default (RMS-F-19)
 	if b.config.tick > 0 {
 		entries += fmt.Sprintf(", {channel_tick_interval, %d}", b.config.tick.Milliseconds())
@@ -272,7 +272,7 @@ func (b *rabbitServer) advanced() string {
 
 // Stop stops all nodes concurrently, and then the port mapper.
 func (b *rabbitServer) Stop(ctx context.Context) error {
-	nodes := b.running()
+	nodes := b.processes()
 	errs := make([]error, len(nodes))
 	var wg sync.WaitGroup
 	for n, p := range nodes {
@@ -289,17 +289,17 @@ func (b *rabbitServer) Stop(ctx context.Context) error {
 
 // Discard kills all nodes and the port mapper when their data is no longer
 // needed. A clean stop would take a second.
-func (b *rabbitServer) Discard(context.Context) error { return b.end() }
+func (b *rabbitServer) Discard(context.Context) error { return b.killRunning() }
 
 // Kill sends SIGKILL to all running nodes. The port mapper drops their entries by itself.
 func (b *rabbitServer) Kill(context.Context) error {
-	return killAll("rabbitmq", b.running())
+	return killAll("rabbitmq", b.processes())
 }
 
-// end kills the running nodes and the port mapper.
-func (b *rabbitServer) end() error {
+// killRunning kills the running nodes and the port mapper.
+func (b *rabbitServer) killRunning() error {
 	var errs []error
-	for _, p := range append(b.running(), b.mapper) {
+	for _, p := range append(b.processes(), b.mapper) {
 		if p.alive() {
 			errs = append(errs, p.kill())
 		}
@@ -355,7 +355,7 @@ var rabbitModules []byte
 // preloadEnv returns environment variables that make a node load its modules in one step,
 // which halves its start time. It returns nil if preloading can't be set up.
 func (b *rabbitServer) preloadEnv(home string) []string {
-	lists, err := b.config.cache(filepath.Join("rabbitmq", strings.Join(b.config.plugins, "+")))
+	lists, err := b.config.cacheSubdir(filepath.Join("rabbitmq", strings.Join(b.config.plugins, "+")))
 	if err == nil {
 		lists, err = filepath.Abs(lists)
 	}

@@ -40,7 +40,7 @@ func startRedis(ctx context.Context, c serverConfig, more func(port, entry int) 
 	b.command = func(dir string, port int) (serverCommand, error) {
 		args := []string{"--bind", "127.0.0.1", "--port", fmt.Sprint(port), "--dir", dir, "--appendonly", "yes", "--appendfsync", "always", "--save", "", "--daemonize", "no"}
 		if more != nil {
-			extra, err := more(port, b.entry)
+			extra, err := more(port, b.proxyPort)
 			if err != nil {
 				return serverCommand{}, err
 			}
@@ -150,7 +150,7 @@ func (c *RedisCluster) Addresses() []string {
 // are served. After a node was down this takes seconds. Await fails when ctx ends, or
 // after three minutes.
 func (c *RedisCluster) Await(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, serverReady, fmt.Errorf("the cluster was not complete within %v", serverReady))
+	ctx, cancel := context.WithTimeoutCause(ctx, serverReadyTimeout, fmt.Errorf("the cluster was not complete within %v", serverReadyTimeout))
 	defer cancel()
 	for n, d := range c.nodes {
 		for last := ""; ; {
@@ -161,7 +161,7 @@ func (c *RedisCluster) Await(ctx context.Context) error {
 			if last = said; err != nil {
 				last = err.Error()
 			}
-			if !pauseFor(ctx, serverPoll) {
+			if !pauseFor(ctx, serverPollInterval) {
 				return fmt.Errorf("localstack: redis: node %d: %w; it said: %s", n, context.Cause(ctx), last)
 			}
 		}

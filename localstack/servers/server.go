@@ -24,7 +24,7 @@ type Server struct {
 }
 
 // Pid returns the process ID of the server, or 0 if it isn't running.
-func (s *Server) Pid() int { return pids([]*serverProcess{s.process.now()})[0] }
+func (s *Server) Pid() int { return pids([]*serverProcess{s.process.currentProcess()})[0] }
 
 // singleServer runs a server that consists of one process. It implements
 // [emulator.Backend].
@@ -42,16 +42,16 @@ type singleServer struct {
 	ready func(ctx context.Context, port int) bool
 	// halt requests a clean stop; nil means SIGTERM.
 	halt func(*serverProcess)
-	// again reports whether to retry after the server exited while starting.
-	// Its argument is the end of the server's log. If again is nil, a start is
-	// never retried.
-	again func(said string) bool
+	// retryStart reports whether to retry after the server exited while
+	// starting. Its argument is the end of the server's log. If retryStart is
+	// nil, a start is never retried.
+	retryStart func(said string) bool
 	// front, if not nil, creates the protocol-aware layer between the proxy and the running
 	// server.
 	front func(address string) (serverFront, error)
-	// entry is the proxy's port, which clients connect to. It is set before the first
-	// start.
-	entry int
+	// proxyPort is the proxy's port, which clients connect to. It is set before
+	// the first start.
+	proxyPort int
 
 	mu      sync.Mutex
 	process *serverProcess
@@ -67,7 +67,7 @@ type serverFront interface {
 	Close(ctx context.Context) error
 }
 
-func (b *singleServer) now() *serverProcess {
+func (b *singleServer) currentProcess() *serverProcess {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.process
@@ -87,17 +87,17 @@ func (b *singleServer) Start(ctx context.Context, dir string) error {
 		return err
 	}
 	command.args = append(b.config.classArchiveArgs(ctx, b.classes), command.args...)
-	b.config.progress("%s: starting", b.name)
+	b.config.reportProgress("%s: starting", b.name)
 	var p *serverProcess
-	for deadline := time.Now().Add(serverStop); ; {
+	for deadline := time.Now().Add(serverStopTimeout); ; {
 		if p, err = command.run(); err != nil {
 			return err
 		}
 		b.mu.Lock()
 		b.process, b.port = p, ports[0]
 		b.mu.Unlock()
-		err = p.await(ctx, func(ctx context.Context) bool { return b.ready(ctx, ports[0]) })
-		if err == nil || b.again == nil || p.alive() || !b.again(p.logTail()) || time.Now().After(deadline) || !pauseFor(ctx, serverPoll) {
+		err = p.awaitReady(ctx, func(ctx context.Context) bool { return b.ready(ctx, ports[0]) })
+		if err == nil || b.retryStart == nil || p.alive() || !b.retryStart(p.logTail()) || time.Now().After(deadline) || !pauseFor(ctx, serverPollInterval) {
 			break
 		}
 	}
@@ -114,7 +114,7 @@ func (b *singleServer) Start(ctx context.Context, dir string) error {
 		}
 		return err
 	}
-	b.config.progress("%s: ready", b.name)
+	b.config.reportProgress("%s: ready", b.name)
 	return nil
 }
 
@@ -133,13 +133,13 @@ func (b *singleServer) train(ctx context.Context, dir string, jvm []string) erro
 	if err != nil {
 		return err
 	}
-	if err := p.await(ctx, func(ctx context.Context) bool { return b.ready(ctx, ports[0]) }); err != nil {
+	if err := p.awaitReady(ctx, func(ctx context.Context) bool { return b.ready(ctx, ports[0]) }); err != nil {
 		if p.alive() {
 			err = errors.Join(err, p.kill())
 		}
 		return err
 	}
-	return p.finish(ctx)
+	return p.terminateAndWait(ctx)
 }
 
 // pauseFor sleeps for d. It returns false if ctx ends first.
@@ -186,11 +186,11 @@ func (b *singleServer) closeFront(ctx context.Context) error {
 }
 
 func (b *singleServer) Stop(ctx context.Context) error {
-	return errors.Join(b.closeFront(ctx), b.now().stopBy(ctx, b.halt))
+	return errors.Join(b.closeFront(ctx), b.currentProcess().stopBy(ctx, b.halt))
 }
 
 func (b *singleServer) Kill(ctx context.Context) error {
-	return errors.Join(killAll(b.name, []*serverProcess{b.now()}), b.closeFront(ctx))
+	return errors.Join(killAll(b.name, []*serverProcess{b.currentProcess()}), b.closeFront(ctx))
 }
 
 var _ emulator.Killer = (*singleServer)(nil)
@@ -206,7 +206,7 @@ func openSingle(ctx context.Context, e *emulator.Core, b *singleServer) (*Server
 		return nil, err
 	}
 	e.Proxies = []*proxy.Proxy{p}
-	b.entry = p.Port()
+	b.proxyPort = p.Port()
 	if err := e.Open(ctx, b.config.dataDir); err != nil {
 		return nil, err
 	}

@@ -52,8 +52,8 @@ func TestAStartThatWillDoLater(t *testing.T) {
 				command: func(dir string, _ int) (serverCommand, error) {
 					return serverCommand{name: "sh", path: "/bin/sh", args: []string{"-c", script}, dir: dir, log: filepath.Join(dir, "log")}, nil
 				},
-				ready: func(context.Context, int) bool { _, err := os.Stat(filepath.Join(dir, "ready")); return err == nil },
-				again: func(said string) bool { return strings.Contains(said, again) },
+				ready:      func(context.Context, int) bool { _, err := os.Stat(filepath.Join(dir, "ready")); return err == nil },
+				retryStart: func(said string) bool { return strings.Contains(said, again) },
 			}
 			err := b.Start(t.Context(), dir)
 			if (err == nil) != (want == "3") || file("starts") != want {

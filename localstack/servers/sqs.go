@@ -79,7 +79,7 @@ messages-storage { enabled = true, driver-class-name = "org.h2.Driver", uri = %q
 // Restart and Kill lose all data. Faults work as in package localstack/sqs.
 func StartMoto(ctx context.Context, options ...ServerOption) (*Server, error) {
 	c := newServerConfig(options)
-	python, err := c.python(ctx, "moto "+motoRelease, motoRequirements)
+	python, err := c.pythonEnvironment(ctx, "moto "+motoRelease, motoRequirements)
 	if err != nil {
 		return nil, err
 	}
@@ -135,7 +135,7 @@ const localStackRelease = "4.13.1"
 // Restart and Kill lose all data. Faults work as in package localstack/sqs.
 func StartLocalStack(ctx context.Context, options ...ServerOption) (*Server, error) {
 	c := newServerConfig(options)
-	python, err := c.python(ctx, "LocalStack "+localStackRelease, localStackRequirements)
+	python, err := c.pythonEnvironment(ctx, "LocalStack "+localStackRelease, localStackRequirements)
 	if err != nil {
 		return nil, err
 	}

@@ -22,7 +22,7 @@ type template string
 // template returns the template for the installed version of program with these
 // arguments.
 func (c *serverConfig) template(program string, args []string) template {
-	dir, err := c.cache("templates")
+	dir, err := c.cacheSubdir("templates")
 	if err != nil {
 		return ""
 	}
@@ -34,10 +34,10 @@ func (c *serverConfig) template(program string, args []string) template {
 	return template(filepath.Join(dir, fmt.Sprintf("%s-%x.zip", filepath.Base(program), sum[:8])))
 }
 
-// fill creates the data directory dir, owned by owner, unless it exists. It
-// unpacks the template if it can. Otherwise it calls program to create dir, and
-// saves the result as the template.
-func (t template) fill(dir string, owner *user.User, program func() error) error {
+// createDataDir creates the data directory dir, owned by owner, unless it
+// exists. It unpacks the template if it can. Otherwise it calls program to
+// create dir, and saves the result as the template.
+func (t template) createDataDir(dir string, owner *user.User, program func() error) error {
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -65,7 +65,7 @@ func (t template) pack(dir string) error {
 	if err := errors.Join(w.AddFS(os.DirFS(dir)), w.Close()); err != nil {
 		return err
 	}
-	return writeWhole(string(t), b.Bytes())
+	return writeFileAtomically(string(t), b.Bytes())
 }
 
 func (t template) unpack(dir string, owner *user.User) error {

@@ -20,7 +20,7 @@ func TestTemplate(t *testing.T) {
 	fill := func(when string, asks bool, args ...string) string {
 		t.Helper()
 		dir, asked := filepath.Join(t.TempDir(), "data"), false
-		must(c.template(program, args).fill(dir, nil, func() error {
+		must(c.template(program, args).createDataDir(dir, nil, func() error {
 			asked = true
 			return errors.Join(os.Mkdir(dir, 0o700), os.Mkdir(filepath.Join(dir, "empty"), 0o700), os.WriteFile(filepath.Join(dir, "file"), []byte("content"), 0o600))
 		}))
@@ -36,7 +36,7 @@ func TestTemplate(t *testing.T) {
 
 	kept := c.template(program, nil)
 	must(os.WriteFile(filepath.Join(used, "mine"), nil, 0o600))
-	must(kept.fill(used, nil, func() error { return errors.New("a folder in use is made anew") }))
+	must(kept.createDataDir(used, nil, func() error { return errors.New("a folder in use is made anew") }))
 	_, err := os.Stat(filepath.Join(used, "mine"))
 	must(err)
 

@@ -79,7 +79,7 @@ func (l *link) neededClaims(address string) Claims {
 	switch {
 	case entityOf(address) == "":
 		return 0
-	case l.ch.c.s.node(address) != nil:
+	case l.ch.c.s.nodeAtLocked(address) != nil:
 		return Send | Listen
 	case l.receives:
 		return Send
@@ -97,14 +97,14 @@ func (l *link) missingClaims(address string) Claims {
 	return need
 }
 
-func denial(need Claims, address string) string {
+func denialText(need Claims, address string) string {
 	return "Unauthorized access. '" + need.String() + "' claim(s) are required to perform this operation on '" + address + "'."
 }
 
 // entityOf returns the map key of the entity that a link address or a token's
 // audience refers to. It returns "" for $cbs.
 func entityOf(address string) string {
-	k := key(address)
+	k := entityKey(address)
 	if k == "$cbs" {
 		return ""
 	}
@@ -159,14 +159,14 @@ func (s *Server) checkToken(token, audience string) (claims Claims, reason strin
 	if !strings.Contains(scope, "://") && strings.Contains(strings.ToLower(audience), "://"+strings.ToLower(scope)) {
 		scope = "" // a token for the bare host name covers the whole namespace
 	}
-	if err != nil || !within(key(audience), key(scope)) {
+	if err != nil || !isWithinScope(entityKey(audience), entityKey(scope)) {
 		return 0, "InvalidAudience: the token is not for '" + audience + "'."
 	}
 	return k.claims, ""
 }
 
-// within reports whether a path is at or below a scope.
-func within(path, scope string) bool {
+// isWithinScope reports whether a path is at or below a scope.
+func isWithinScope(path, scope string) bool {
 	path, _, _ = strings.Cut(path, "?")
 	scope, _, _ = strings.Cut(scope, "?")
 	return scope == "" || path == scope || strings.HasPrefix(path, scope+"/")

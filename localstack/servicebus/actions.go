@@ -25,12 +25,12 @@ func (s *Server) roleGrants(need Claims) bool {
 // unknown name is treated as a queue, unless the request describes a topic.
 func (s *Server) actionLocked(r *atomRequest) string {
 	path, resource := strings.ToLower(r.path), "queues"
-	if _, subscription, ok := segment(path, "subscriptions"); ok {
+	if _, subscription, ok := findSegment(path, "subscriptions"); ok {
 		resource = "topics/subscriptions"
-		if _, _, ok := segment(path[subscription:], "rules"); ok {
+		if _, _, ok := findSegment(path[subscription:], "rules"); ok {
 			resource += "/rules"
 		}
-	} else if path == "$resources/topics" || s.topics[key(path)] != nil || bytes.Contains(r.body, []byte("TopicDescription")) {
+	} else if path == "$resources/topics" || s.topics[entityKey(path)] != nil || bytes.Contains(r.body, []byte("TopicDescription")) {
 		resource = "topics"
 	}
 	switch r.method {

@@ -23,48 +23,48 @@ var (
 func (s *Server) CreateQueue(name string, p QueueProperties) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.createQueue(name, p)
+	return s.createQueueLocked(name, p)
 }
 
-func (s *Server) createQueue(name string, p QueueProperties) error {
+func (s *Server) createQueueLocked(name string, p QueueProperties) error {
 	name = strings.Trim(name, "/")
-	if err := s.mayCreate(name, 260, &p); err != nil {
+	if err := s.checkNewEntityLocked(name, 260, &p); err != nil {
 		return err
 	}
 	q := newQueue(s, name, &p, s.clock.Now())
-	s.register(q)
+	s.registerLocked(q)
 	s.tracef("create queue %s", name)
 	return nil
 }
 
-func (s *Server) mayCreate(name string, limit int, p *QueueProperties) error {
+func (s *Server) checkNewEntityLocked(name string, limit int, p *QueueProperties) error {
 	if s.closed {
 		return ErrClosed
 	}
 	if err := checkName(name, limit); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
-	if err := p.complete(); err != nil {
+	if err := p.applyDefaultsAndCheck(); err != nil {
 		return fmt.Errorf("%w: %s: %w", ErrInvalid, name, err)
 	}
 	for _, to := range []string{p.ForwardTo, p.ForwardDeadLettersTo} {
-		if to != "" && s.target(to) == nil {
+		if to != "" && s.targetAtLocked(to) == nil {
 			return fmt.Errorf("%w: %s forwards to %s, which doesn't exist", ErrInvalid, name, to)
 		}
 	}
 	if p.Partitioned { // each of the 16 partitions has the requested size
-		p.kept.megabytes = int32(min(16*p.megabytes(), 1<<30))
+		p.inert.megabytes = int32(min(16*p.megabytes(), 1<<30))
 	}
-	k := key(name)
+	k := entityKey(name)
 	if s.queues[k] != nil || s.topics[k] != nil {
 		return fmt.Errorf("%w: %s", ErrExists, name)
 	}
 	return nil
 }
 
-func (s *Server) register(q *queue) {
+func (s *Server) registerLocked(q *queue) {
 	for _, q := range []*queue{q, q.dead, q.transfer} {
-		s.queues[key(q.path)] = q
+		s.queues[entityKey(q.path)] = q
 	}
 }
 
@@ -73,20 +73,20 @@ func (s *Server) register(q *queue) {
 func (s *Server) CreateTopic(name string, p QueueProperties) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.createTopic(name, p)
+	return s.createTopicLocked(name, p)
 }
 
-func (s *Server) createTopic(name string, p QueueProperties) error {
+func (s *Server) createTopicLocked(name string, p QueueProperties) error {
 	name = strings.Trim(name, "/")
 	p.RequiresSession, p.ForwardTo, p.ForwardDeadLettersTo = false, "", ""
-	if err := s.mayCreate(name, 260, &p); err != nil {
+	if err := s.checkNewEntityLocked(name, 260, &p); err != nil {
 		return err
 	}
 	now := s.clock.Now()
 	t := &topic{s: s, path: name, p: &p, created: now, updated: now}
 	t.waiting = bareQueue(s, name, &p, now)
 	t.waiting.fanout = t
-	s.topics[key(name)] = t
+	s.topics[entityKey(name)] = t
 	s.tracef("create topic %s", name)
 	return nil
 }
@@ -96,11 +96,11 @@ func (s *Server) createTopic(name string, p QueueProperties) error {
 func (s *Server) CreateSubscription(topic, name string, p QueueProperties) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.createSubscription(topic, name, p, &rule{name: defaultRule, filter: trueFilter{}})
+	return s.createSubscriptionLocked(topic, name, p, &rule{name: defaultRule, filter: trueFilter{}})
 }
 
-func (s *Server) createSubscription(topicName, name string, p QueueProperties, first *rule) error {
-	t := s.topics[key(topicName)]
+func (s *Server) createSubscriptionLocked(topicName, name string, p QueueProperties, first *rule) error {
+	t := s.topics[entityKey(topicName)]
 	if t == nil {
 		return fmt.Errorf("%w: %s", ErrNotFound, topicName)
 	}
@@ -109,7 +109,7 @@ func (s *Server) createSubscription(topicName, name string, p QueueProperties, f
 	}
 	p.DuplicateDetection, p.Partitioned = false, false
 	path := t.path + "/Subscriptions/" + name
-	if err := s.mayCreate(path, 400, &p); err != nil {
+	if err := s.checkNewEntityLocked(path, 400, &p); err != nil {
 		return err
 	}
 	now := s.clock.Now()
@@ -117,7 +117,7 @@ func (s *Server) createSubscription(topicName, name string, p QueueProperties, f
 	q := newQueue(s, path, &p, now)
 	q.topic, q.accessed = t, now
 	q.rules = []*rule{first}
-	s.register(q)
+	s.registerLocked(q)
 	t.addSub(q)
 	s.tracef("create subscription %s", path)
 	return nil
@@ -129,50 +129,50 @@ func (s *Server) createSubscription(topicName, name string, p QueueProperties, f
 func (s *Server) Delete(address string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.delete(address)
+	return s.deleteLocked(address)
 }
 
-func (s *Server) delete(address string) error {
-	k := key(address)
+func (s *Server) deleteLocked(address string) error {
+	k := entityKey(address)
 	if t := s.topics[k]; t != nil {
 		for _, q := range slices.Clone(t.subs) {
-			s.drop(q)
+			s.dropQueueLocked(q)
 		}
 		t.waiting.stopTimers()
 		delete(s.topics, k)
-		s.detachFrom(deleted, func(l *link) bool { return l.target == target(t) })
+		s.detachLinksLocked(entityDeleted, func(l *link) bool { return l.target == target(t) })
 		return nil
 	}
 	q := s.queues[k]
 	if q == nil || q.parent != nil {
 		return fmt.Errorf("%w: %s", ErrNotFound, address)
 	}
-	s.drop(q)
+	s.dropQueueLocked(q)
 	return nil
 }
 
-// drop removes a queue or subscription.
-func (s *Server) drop(q *queue) {
+// dropQueueLocked removes a queue or subscription.
+func (s *Server) dropQueueLocked(q *queue) {
 	s.tracef("delete %s", q.path)
 	for _, q := range []*queue{q, q.dead, q.transfer} {
-		delete(s.queues, key(q.path))
+		delete(s.queues, entityKey(q.path))
 		q.stopTimers()
-		s.detachFrom(deleted, func(l *link) bool { return l.q == q || l.target == target(q) })
+		s.detachLinksLocked(entityDeleted, func(l *link) bool { return l.q == q || l.target == target(q) })
 	}
 	if t := q.topic; t != nil {
 		t.subs = slices.DeleteFunc(t.subs, func(o *queue) bool { return o == q })
 	}
 }
 
-var deleted = amqp.Error{Condition: "amqp:not-found", Description: "The messaging entity has been deleted."}
+var entityDeleted = amqp.Error{Condition: "amqp:not-found", Description: "The messaging entity has been deleted."}
 
-// changed is the error with which links are detached when their entity's
+// entityUpdated is the error with which links are detached when their entity's
 // properties change, as on the service (SB-F-45).
-var changed = amqp.Error{Condition: "amqp:link:detach-forced", Description: "The link is force detached by the broker because the entity was updated."}
+var entityUpdated = amqp.Error{Condition: "amqp:link:detach-forced", Description: "The link is force detached by the broker because the entity was updated."}
 
-// detachFrom detaches every link for which the function returns true, and sends
-// reason as the error.
-func (s *Server) detachFrom(reason amqp.Error, which func(*link) bool) {
+// detachLinksLocked detaches every link for which the function returns true,
+// and sends reason as the error.
+func (s *Server) detachLinksLocked(reason amqp.Error, which func(*link) bool) {
 	for c := range s.conns {
 		for _, ch := range c.channels {
 			for _, l := range ch.links {
@@ -190,39 +190,39 @@ func (s *Server) detachFrom(reason amqp.Error, which func(*link) bool) {
 func (s *Server) UpdateQueue(address string, p QueueProperties) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	q := s.queues[key(address)]
+	q := s.queues[entityKey(address)]
 	if q == nil || q.parent != nil {
 		return fmt.Errorf("%w: %s", ErrNotFound, address)
 	}
-	return s.updateQueue(q, p)
+	return s.updateQueueLocked(q, p)
 }
 
-func (s *Server) updateQueue(q *queue, p QueueProperties) error {
+func (s *Server) updateQueueLocked(q *queue, p QueueProperties) error {
 	if q.topic != nil {
 		p.DuplicateDetection, p.Partitioned = false, false
 	}
-	if err := s.update(q.path, q.p, p); err != nil {
+	if err := s.updatePropertiesLocked(q.path, q.p, p); err != nil {
 		return err
 	}
 	now := s.clock.Now()
 	q.updated = now
 	q.dropLocks(now)
-	s.detachFrom(changed, func(l *link) bool { return l.q == q || l.target == target(q) })
+	s.detachLinksLocked(entityUpdated, func(l *link) bool { return l.q == q || l.target == target(q) })
 	return nil
 }
 
-func (s *Server) updateTopic(t *topic, p QueueProperties) error {
+func (s *Server) updateTopicLocked(t *topic, p QueueProperties) error {
 	p.RequiresSession, p.ForwardTo, p.ForwardDeadLettersTo = false, "", ""
-	if err := s.update(t.path, t.p, p); err != nil {
+	if err := s.updatePropertiesLocked(t.path, t.p, p); err != nil {
 		return err
 	}
 	t.updated = s.clock.Now()
-	s.detachFrom(changed, func(l *link) bool { return l.target == target(t) })
+	s.detachLinksLocked(entityUpdated, func(l *link) bool { return l.target == target(t) })
 	return nil
 }
 
-func (s *Server) update(name string, old *QueueProperties, p QueueProperties) error {
-	if err := p.complete(); err != nil {
+func (s *Server) updatePropertiesLocked(name string, old *QueueProperties, p QueueProperties) error {
+	if err := p.applyDefaultsAndCheck(); err != nil {
 		return fmt.Errorf("%w: %s: %w", ErrInvalid, name, err)
 	}
 	for _, fixed := range []struct {
@@ -233,14 +233,14 @@ func (s *Server) update(name string, old *QueueProperties, p QueueProperties) er
 		{"RequiresDuplicateDetection", p.DuplicateDetection, old.DuplicateDetection},
 	} {
 		if fixed.new != fixed.old {
-			return fmt.Errorf("%w: %s: The value for the %s property of an existing %s cannot be changed", ErrInvalid, name, fixed.name, s.kind(name))
+			return fmt.Errorf("%w: %s: The value for the %s property of an existing %s cannot be changed", ErrInvalid, name, fixed.name, s.entityKindLocked(name))
 		}
 	}
 	if p.Partitioned != old.Partitioned {
-		return fmt.Errorf("%w: %s: Partitioning cannot be changed for %s. ", ErrInvalid, name, s.kind(name))
+		return fmt.Errorf("%w: %s: Partitioning cannot be changed for %s. ", ErrInvalid, name, s.entityKindLocked(name))
 	}
 	for _, to := range []string{p.ForwardTo, p.ForwardDeadLettersTo} {
-		if to != "" && s.target(to) == nil {
+		if to != "" && s.targetAtLocked(to) == nil {
 			return fmt.Errorf("%w: %s forwards to %s, which doesn't exist", ErrInvalid, name, to)
 		}
 	}
@@ -248,9 +248,9 @@ func (s *Server) update(name string, old *QueueProperties, p QueueProperties) er
 	return nil
 }
 
-// kind returns the service's name for the type of an entity.
-func (s *Server) kind(path string) string {
-	switch q := s.queues[key(path)]; {
+// entityKindLocked returns the service's name for the type of an entity.
+func (s *Server) entityKindLocked(path string) string {
+	switch q := s.queues[entityKey(path)]; {
 	case q == nil:
 		return "Topic"
 	case q.topic != nil:
@@ -269,7 +269,7 @@ type Counts struct {
 func (s *Server) Count(address string) (Counts, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	q := s.queues[key(address)]
+	q := s.queues[entityKey(address)]
 	if q == nil {
 		return Counts{}, fmt.Errorf("%w: %s", ErrNotFound, address)
 	}
@@ -292,9 +292,9 @@ func (q *queue) counts() Counts {
 	return c
 }
 
-// lastName returns a subscription's own name, which is the last segment of its
-// path.
-func (q *queue) lastName() string { return q.path[strings.LastIndexByte(q.path, '/')+1:] }
+// subscriptionName returns a subscription's own name, which is the last segment
+// of its path.
+func (q *queue) subscriptionName() string { return q.path[strings.LastIndexByte(q.path, '/')+1:] }
 
 // formatTime formats a time, including the zero time, as the HTTP interface does.
 func formatTime(t time.Time) string {

@@ -26,9 +26,9 @@ type atomRequest struct {
 	body         []byte
 }
 
-// atomAnswer is an HTTP response of the administration interface. Its body is
+// atomResponse is an HTTP response of the administration interface. Its body is
 // an XML entry, feed or error.
-type atomAnswer struct {
+type atomResponse struct {
 	status int
 	body   string
 }
@@ -46,7 +46,7 @@ func (s *Server) serveAtom(w http.ResponseWriter, hr *http.Request) {
 	}
 	var err error
 	if r.body, err = io.ReadAll(http.MaxBytesReader(w, hr.Body, maxDescription)); err != nil {
-		write(w, refusal(http.StatusRequestEntityTooLarge, err.Error()))
+		writeAtomResponse(w, atomError(http.StatusRequestEntityTooLarge, err.Error()))
 		return
 	}
 	claims, reason := s.checkToken(hr.Header.Get("Authorization"), "https://"+hr.Host+"/"+r.path)
@@ -54,18 +54,18 @@ func (s *Server) serveAtom(w http.ResponseWriter, hr *http.Request) {
 	claims &^= s.withheld
 	s.mu.Unlock()
 	if claims != Manage {
-		write(w, refusal(http.StatusUnauthorized, cmp.Or(reason, denial(Manage, r.path))))
+		writeAtomResponse(w, atomError(http.StatusUnauthorized, cmp.Or(reason, denialText(Manage, r.path))))
 		return
 	}
 	if !s.credits.Take(adminCredits) {
-		write(w, refusal(http.StatusTooManyRequests, throttled.Description))
+		writeAtomResponse(w, atomError(http.StatusTooManyRequests, throttled.Description))
 		return
 	}
 	if inj := s.matchFault(fault.Admin, r.method, strings.ToLower(r.path)); inj != nil {
 		s.injectAtomFault(inj, w, hr, &r)
 		return
 	}
-	write(w, s.administer(&r))
+	writeAtomResponse(w, s.administer(&r))
 }
 
 // injectAtomFault injects a fault into an HTTP request.
@@ -80,7 +80,7 @@ func (s *Server) injectAtomFault(inj *fault.Injection, w http.ResponseWriter, hr
 		select {
 		case <-due:
 			inj.Answered(true)
-			write(w, s.administer(r))
+			writeAtomResponse(w, s.administer(r))
 		case <-hr.Context().Done():
 			t.Stop()
 		}
@@ -94,7 +94,7 @@ func (s *Server) injectAtomFault(inj *fault.Injection, w http.ResponseWriter, hr
 		if code == http.StatusConflict { // SB-F-62
 			detail = "SubCode=40901. Another conflicting operation is in progress."
 		}
-		write(w, refusal(code, detail))
+		writeAtomResponse(w, atomError(code, detail))
 		return
 	}
 	if f.Kind != fault.Cut && !f.Cut {
@@ -103,81 +103,81 @@ func (s *Server) injectAtomFault(inj *fault.Injection, w http.ResponseWriter, hr
 	panic(http.ErrAbortHandler)
 }
 
-func write(w http.ResponseWriter, a atomAnswer) {
+func writeAtomResponse(w http.ResponseWriter, a atomResponse) {
 	w.Header().Set("Content-Type", "application/atom+xml;type=entry;charset=utf-8")
 	w.WriteHeader(a.status)
 	io.WriteString(w, a.body)
 }
 
-// refusal returns an error response.
-func refusal(status int, detail string) atomAnswer {
-	return atomAnswer{status, fmt.Sprintf("<Error><Code>%d</Code><Detail>%s</Detail></Error>", status, escape(detail))}
+// atomError returns an error response.
+func atomError(status int, detail string) atomResponse {
+	return atomResponse{status, fmt.Sprintf("<Error><Code>%d</Code><Detail>%s</Detail></Error>", status, escape(detail))}
 }
 
-func refuseFor(err error) atomAnswer {
+func atomErrorFor(err error) atomResponse {
 	switch {
 	case errors.Is(err, ErrNotFound):
-		return refusal(http.StatusNotFound, "SubCode=40400. Not Found. "+err.Error())
+		return atomError(http.StatusNotFound, "SubCode=40400. Not Found. "+err.Error())
 	case errors.Is(err, ErrExists):
-		return refusal(http.StatusConflict, "SubCode=40900. Conflict. "+err.Error())
+		return atomError(http.StatusConflict, "SubCode=40900. Conflict. "+err.Error())
 	}
-	return refusal(http.StatusBadRequest, "SubCode=40000. Bad Request. "+err.Error())
+	return atomError(http.StatusBadRequest, "SubCode=40000. Bad Request. "+err.Error())
 }
 
 // administer authorizes and executes a request.
-func (s *Server) administer(r *atomRequest) atomAnswer {
+func (s *Server) administer(r *atomRequest) atomResponse {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.allows != nil && !s.allows(s.actionLocked(r)) {
-		return refusal(http.StatusUnauthorized, denial(Manage, r.path))
+		return atomError(http.StatusUnauthorized, denialText(Manage, r.path))
 	}
-	a := s.route(r)
+	a := s.routeAtomLocked(r)
 	s.tracef("http %s /%s: %d", r.method, r.path, a.status)
 	return a
 }
 
-// route dispatches a request by its path, which names a queue, topic,
+// routeAtomLocked dispatches a request by its path, which names a queue, topic,
 // subscription or rule, or a list of them.
-func (s *Server) route(r *atomRequest) atomAnswer {
+func (s *Server) routeAtomLocked(r *atomRequest) atomResponse {
 	lower := strings.ToLower(r.path)
 	switch lower {
 	case "$resources/queues":
-		return s.listQueues(r)
+		return s.listQueuesLocked(r)
 	case "$resources/topics":
-		return s.listTopics(r)
+		return s.listTopicsLocked(r)
 	case "$namespaceinfo":
 		return s.namespaceInfo(r)
 	}
-	topicEnd, subStart, ok := segment(lower, "subscriptions")
+	topicEnd, subStart, ok := findSegment(lower, "subscriptions")
 	if !ok {
-		return s.entityRequest(r)
+		return s.handleEntityLocked(r)
 	}
 	t := s.topics[lower[:topicEnd]]
 	if t == nil {
-		return refuseFor(fmt.Errorf("%w: %s", ErrNotFound, r.path[:topicEnd]))
+		return atomErrorFor(fmt.Errorf("%w: %s", ErrNotFound, r.path[:topicEnd]))
 	}
 	if subStart == len(r.path) {
-		return s.listSubscriptions(r, t)
+		return s.listSubscriptionsLocked(r, t)
 	}
-	subEnd, ruleStart, ok := segment(lower[subStart:], "rules")
+	subEnd, ruleStart, ok := findSegment(lower[subStart:], "rules")
 	if !ok {
-		return s.subscriptionRequest(r, t, r.path[subStart:])
+		return s.handleSubscriptionLocked(r, t, r.path[subStart:])
 	}
 	name := r.path[subStart : subStart+subEnd]
 	q := t.sub(name)
 	if q == nil {
-		return refuseFor(fmt.Errorf("%w: %s", ErrNotFound, name))
+		return atomErrorFor(fmt.Errorf("%w: %s", ErrNotFound, name))
 	}
 	if ruleStart += subStart; ruleStart == len(r.path) {
-		return s.listRules(r, q)
+		return s.listRulesLocked(r, q)
 	}
-	return s.rulesRequest(r, q, r.path[ruleStart:])
+	return s.handleRuleLocked(r, q, r.path[ruleStart:])
 }
 
-// segment finds the segment name in path. It returns indexes such that
+// findSegment finds the segment name in path. It returns indexes such that
 // path[:end] precedes the segment and path[start:] follows it, without the
 // slashes.
-func segment(path, name string) (end, start int, ok bool) {
+func findSegment(path, name string) (end, start int, ok bool) {
 	if rest, found := strings.CutSuffix(path, "/"+name); found {
 		return len(rest), len(path), true
 	}
@@ -185,111 +185,111 @@ func segment(path, name string) (end, start int, ok bool) {
 	return i, i + len(name) + 2, i >= 0
 }
 
-// entityRequest handles a request for a queue or topic.
-func (s *Server) entityRequest(r *atomRequest) atomAnswer {
-	k := key(r.path)
+// handleEntityLocked handles a request for a queue or topic.
+func (s *Server) handleEntityLocked(r *atomRequest) atomResponse {
+	k := entityKey(r.path)
 	q, t := s.queues[k], s.topics[k]
 	switch r.method {
 	case http.MethodGet:
 		switch {
 		case q != nil && q.parent == nil:
-			return s.entry(r, http.StatusOK, q.path, q.describe())
+			return s.entryResponse(r, http.StatusOK, q.path, q.describe())
 		case t != nil:
-			return s.entry(r, http.StatusOK, t.path, t.describe())
+			return s.entryResponse(r, http.StatusOK, t.path, t.describe())
 		}
 		// The service reports a missing entity with an empty feed.
-		return atomAnswer{http.StatusOK, `<feed xmlns="http://www.w3.org/2005/Atom"><title type="text">Publicly Listed Services</title>` +
+		return atomResponse{http.StatusOK, `<feed xmlns="http://www.w3.org/2005/Atom"><title type="text">Publicly Listed Services</title>` +
 			`<id>https://` + escape(r.host) + `/` + escape(r.path) + `</id><updated>` + formatTime(s.clock.Now()) + `</updated></feed>`}
 	case http.MethodDelete:
-		if err := s.delete(r.path); err != nil {
-			return refuseFor(err)
+		if err := s.deleteLocked(r.path); err != nil {
+			return atomErrorFor(err)
 		}
-		return atomAnswer{status: http.StatusOK}
+		return atomResponse{status: http.StatusOK}
 	case http.MethodPut:
 	default:
-		return refusal(http.StatusMethodNotAllowed, "SubCode=40500. Method not allowed.")
+		return atomError(http.StatusMethodNotAllowed, "SubCode=40500. Method not allowed.")
 	}
 	var doc document
 	if err := xml.Unmarshal(r.body, &doc); err != nil {
-		return refuseFor(fmt.Errorf("%w: %v", ErrInvalid, err))
+		return atomErrorFor(fmt.Errorf("%w: %v", ErrInvalid, err))
 	}
 	d := doc.Queue
 	if d == nil {
 		d = doc.Topic
 	}
 	if d == nil {
-		return refuseFor(fmt.Errorf("%w: the body is not a QueueDescription or TopicDescription", ErrInvalid))
+		return atomErrorFor(fmt.Errorf("%w: the body is not a QueueDescription or TopicDescription", ErrInvalid))
 	}
 	p, err := d.properties()
 	if err != nil {
-		return refuseFor(fmt.Errorf("%w: %v", ErrInvalid, err))
+		return atomErrorFor(fmt.Errorf("%w: %v", ErrInvalid, err))
 	}
 	status := http.StatusCreated
 	switch {
 	case r.update && doc.Queue != nil && q != nil && q.parent == nil:
-		status, err = http.StatusOK, s.updateQueue(q, p)
+		status, err = http.StatusOK, s.updateQueueLocked(q, p)
 	case r.update && doc.Topic != nil && t != nil:
-		status, err = http.StatusOK, s.updateTopic(t, p)
+		status, err = http.StatusOK, s.updateTopicLocked(t, p)
 	case r.update:
 		err = fmt.Errorf("%w: %s", ErrNotFound, r.path)
 	case doc.Queue != nil:
-		err = s.createQueue(r.path, p)
+		err = s.createQueueLocked(r.path, p)
 	default:
-		err = s.createTopic(r.path, p)
+		err = s.createTopicLocked(r.path, p)
 	}
 	if err != nil {
-		return refuseFor(err)
+		return atomErrorFor(err)
 	}
 	if q := s.queues[k]; q != nil {
-		return s.entry(r, status, q.path, q.describe())
+		return s.entryResponse(r, status, q.path, q.describe())
 	}
-	return s.entry(r, status, s.topics[k].path, s.topics[k].describe())
+	return s.entryResponse(r, status, s.topics[k].path, s.topics[k].describe())
 }
 
-// subscriptionRequest handles a request for a subscription of t.
-func (s *Server) subscriptionRequest(r *atomRequest, t *topic, name string) atomAnswer {
+// handleSubscriptionLocked handles a request for a subscription of t.
+func (s *Server) handleSubscriptionLocked(r *atomRequest, t *topic, name string) atomResponse {
 	q := t.sub(name)
 	switch {
 	case r.method == http.MethodPut:
-		return s.putSubscription(r, t, q, name)
+		return s.putSubscriptionLocked(r, t, q, name)
 	case q == nil:
-		return refuseFor(fmt.Errorf("%w: %s", ErrNotFound, r.path))
+		return atomErrorFor(fmt.Errorf("%w: %s", ErrNotFound, r.path))
 	case r.method == http.MethodGet:
-		return s.entry(r, http.StatusOK, q.lastName(), q.describe())
+		return s.entryResponse(r, http.StatusOK, q.subscriptionName(), q.describe())
 	case r.method == http.MethodDelete:
-		s.drop(q)
-		return atomAnswer{status: http.StatusOK}
+		s.dropQueueLocked(q)
+		return atomResponse{status: http.StatusOK}
 	}
-	return refusal(http.StatusMethodNotAllowed, "SubCode=40500. Method not allowed.")
+	return atomError(http.StatusMethodNotAllowed, "SubCode=40500. Method not allowed.")
 }
 
-func (s *Server) putSubscription(r *atomRequest, t *topic, q *queue, name string) atomAnswer {
+func (s *Server) putSubscriptionLocked(r *atomRequest, t *topic, q *queue, name string) atomResponse {
 	var doc document
 	if err := xml.Unmarshal(r.body, &doc); err != nil || doc.Subscription == nil {
-		return refuseFor(fmt.Errorf("%w: the body is not a SubscriptionDescription: %v", ErrInvalid, err))
+		return atomErrorFor(fmt.Errorf("%w: the body is not a SubscriptionDescription: %v", ErrInvalid, err))
 	}
 	p, err := doc.Subscription.properties()
 	if err != nil {
-		return refuseFor(fmt.Errorf("%w: %v", ErrInvalid, err))
+		return atomErrorFor(fmt.Errorf("%w: %v", ErrInvalid, err))
 	}
 	status := http.StatusCreated
 	switch {
 	case r.update && q == nil:
 		err = fmt.Errorf("%w: %s", ErrNotFound, r.path)
 	case r.update:
-		status, err = http.StatusOK, s.updateQueue(q, p)
+		status, err = http.StatusOK, s.updateQueueLocked(q, p)
 	default:
 		first := &rule{name: defaultRule, filter: trueFilter{}}
 		if d := doc.Subscription.DefaultRule; d != nil {
 			if first, err = d.rule(); err != nil {
-				return refuseFor(fmt.Errorf("%w: %v", ErrInvalid, err))
+				return atomErrorFor(fmt.Errorf("%w: %v", ErrInvalid, err))
 			}
 		}
-		err = s.createSubscription(t.path, name, p, first)
+		err = s.createSubscriptionLocked(t.path, name, p, first)
 	}
 	if err != nil {
-		return refuseFor(err)
+		return atomErrorFor(err)
 	}
 	q = t.sub(name)
-	return s.entry(r, status, q.lastName(), q.describe())
+	return s.entryResponse(r, status, q.subscriptionName(), q.describe())
 }

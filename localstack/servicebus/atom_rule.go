@@ -146,7 +146,7 @@ func (f *filterDescription) filter() (filter, error) {
 
 // describe returns the rule's XML description.
 func (r *rule) describe() string {
-	var w writer
+	var w xmlWriter
 	w.WriteString("<RuleDescription" + schemas + ">")
 	switch f := r.filter.(type) {
 	case falseFilter:
@@ -184,7 +184,7 @@ func (r *rule) describe() string {
 
 // keyValues writes typed values. It uses the service's namespace prefix,
 // because one of the vendor's clients strips the prefix by its length.
-func (w *writer) keyValues(name string, vs []appValue) {
+func (w *xmlWriter) keyValues(name string, vs []appValue) {
 	if len(vs) == 0 {
 		return
 	}
@@ -209,43 +209,43 @@ func xmlValue(v any) (typ, text string) {
 	case string:
 		return "string", v
 	}
-	if n, ok := integer(v); ok {
+	if n, ok := toInt64(v); ok {
 		return "int", strconv.FormatInt(n, 10)
 	}
 	return "string", fmt.Sprint(v)
 }
 
-func (s *Server) listRules(r *atomRequest, q *queue) atomAnswer {
-	return s.feed(r, "Rules", len(q.rules), func(i int) item {
-		return item{q.path + "/Rules/" + q.rules[i].name, q.rules[i].name, q.rules[i].describe()}
+func (s *Server) listRulesLocked(r *atomRequest, q *queue) atomResponse {
+	return s.feedResponse(r, "Rules", len(q.rules), func(i int) feedItem {
+		return feedItem{q.path + "/Rules/" + q.rules[i].name, q.rules[i].name, q.rules[i].describe()}
 	})
 }
 
-// rulesRequest handles a request for one rule.
-func (s *Server) rulesRequest(r *atomRequest, q *queue, name string) atomAnswer {
+// handleRuleLocked handles a request for one rule.
+func (s *Server) handleRuleLocked(r *atomRequest, q *queue, name string) atomResponse {
 	old := q.rule(name)
 	switch r.method {
 	case http.MethodGet:
 		if old == nil {
-			return refuseFor(fmt.Errorf("%w: rule %s", ErrNotFound, name))
+			return atomErrorFor(fmt.Errorf("%w: rule %s", ErrNotFound, name))
 		}
-		return s.entry(r, http.StatusOK, old.name, old.describe())
+		return s.entryResponse(r, http.StatusOK, old.name, old.describe())
 	case http.MethodDelete:
 		if err := q.removeRule(name); err != nil {
-			return refuseFor(err)
+			return atomErrorFor(err)
 		}
-		return atomAnswer{status: http.StatusOK}
+		return atomResponse{status: http.StatusOK}
 	case http.MethodPut:
 	default:
-		return refusal(http.StatusMethodNotAllowed, "SubCode=40500. Method not allowed.")
+		return atomError(http.StatusMethodNotAllowed, "SubCode=40500. Method not allowed.")
 	}
 	var doc document
 	if err := xml.Unmarshal(r.body, &doc); err != nil || doc.Rule == nil {
-		return refuseFor(fmt.Errorf("%w: the body is not a RuleDescription: %v", ErrInvalid, err))
+		return atomErrorFor(fmt.Errorf("%w: the body is not a RuleDescription: %v", ErrInvalid, err))
 	}
 	made, err := doc.Rule.rule()
 	if err != nil {
-		return refuseFor(fmt.Errorf("%w: %v", ErrInvalid, err))
+		return atomErrorFor(fmt.Errorf("%w: %v", ErrInvalid, err))
 	}
 	made.name = name
 	status := http.StatusCreated
@@ -260,7 +260,7 @@ func (s *Server) rulesRequest(r *atomRequest, q *queue, name string) atomAnswer 
 		err = q.addRule(made)
 	}
 	if err != nil {
-		return refuseFor(err)
+		return atomErrorFor(err)
 	}
-	return s.entry(r, status, made.name, made.describe())
+	return s.entryResponse(r, status, made.name, made.describe())
 }

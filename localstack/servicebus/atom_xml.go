@@ -46,9 +46,9 @@ type description struct {
 	DefaultRule *ruleDescription `xml:"DefaultRuleDescription"`
 }
 
-// kept holds the settings that the emulator stores and reports but does not
-// apply.
-type kept struct {
+// inertSettings holds the settings that the emulator stores and reports but
+// does not apply.
+type inertSettings struct {
 	megabytes int32
 	noBatches bool
 	ordering  bool
@@ -96,12 +96,12 @@ func (d *description) properties() (QueueProperties, error) {
 	if d.MaxMessageSizeInKilobytes != nil {
 		p.MaxMessageSize = int(min(*d.MaxMessageSizeInKilobytes, 1<<20)) << 10
 	}
-	p.kept = kept{megabytes: 1024, noBatches: d.EnableBatchedOperations != nil && !*d.EnableBatchedOperations, ordering: isTrue(d.SupportOrdering)}
+	p.inert = inertSettings{megabytes: 1024, noBatches: d.EnableBatchedOperations != nil && !*d.EnableBatchedOperations, ordering: isTrue(d.SupportOrdering)}
 	if d.MaxSizeInMegabytes != nil {
-		p.kept.megabytes = *d.MaxSizeInMegabytes
+		p.inert.megabytes = *d.MaxSizeInMegabytes
 	}
 	if d.AuthorizationRules != nil {
-		p.kept.access = d.AuthorizationRules.XML
+		p.inert.access = d.AuthorizationRules.XML
 	}
 	if d.Status != nil {
 		switch *d.Status {
@@ -153,8 +153,8 @@ func (p *QueueProperties) status() string {
 	return "Active"
 }
 
-// writer builds an XML document.
-type writer struct{ strings.Builder }
+// xmlWriter builds an XML document.
+type xmlWriter struct{ strings.Builder }
 
 func escape(s string) string {
 	var b strings.Builder
@@ -162,25 +162,25 @@ func escape(s string) string {
 	return b.String()
 }
 
-func (w *writer) text(name, value string) {
+func (w *xmlWriter) text(name, value string) {
 	w.WriteString("<" + name + ">" + escape(value) + "</" + name + ">")
 }
 
-func (w *writer) some(name, value string) {
+func (w *xmlWriter) optionalText(name, value string) {
 	if value != "" {
 		w.text(name, value)
 	}
 }
 
-func (w *writer) bool(name string, v bool) { w.text(name, strconv.FormatBool(v)) }
+func (w *xmlWriter) bool(name string, v bool) { w.text(name, strconv.FormatBool(v)) }
 
-func (w *writer) int(name string, v int64) { w.text(name, strconv.FormatInt(v, 10)) }
+func (w *xmlWriter) int(name string, v int64) { w.text(name, strconv.FormatInt(v, 10)) }
 
 const schemas = ` xmlns="http://schemas.microsoft.com/netservices/2010/10/servicebus/connect" xmlns:i="http://www.w3.org/2001/XMLSchema-instance"`
 
 // describe returns the XML description of a queue or subscription.
 func (q *queue) describe() string {
-	var w writer
+	var w xmlWriter
 	p, c := q.p, q.counts()
 	root := "QueueDescription"
 	if q.topic != nil {
@@ -201,18 +201,18 @@ func (q *queue) describe() string {
 		w.text("DuplicateDetectionHistoryTimeWindow", formatDuration(p.Window))
 	}
 	w.int("MaxDeliveryCount", int64(p.MaxDeliveries))
-	w.bool("EnableBatchedOperations", !p.kept.noBatches)
+	w.bool("EnableBatchedOperations", !p.inert.noBatches)
 	if q.topic == nil {
 		w.int("SizeInBytes", c.Bytes)
 	}
 	w.int("MessageCount", int64(c.Active+c.Scheduled+c.DeadLettered+c.Transfer))
-	w.access(p)
+	w.authorizationRules(p)
 	w.text("Status", p.status())
-	w.some("ForwardTo", forwardURI(p.ForwardTo))
-	w.some("UserMetadata", p.UserMetadata)
+	w.optionalText("ForwardTo", forwardURI(p.ForwardTo))
+	w.optionalText("UserMetadata", p.UserMetadata)
 	w.times(q.created, q.updated, q.accessed)
 	if q.topic == nil {
-		w.bool("SupportOrdering", p.kept.ordering)
+		w.bool("SupportOrdering", p.inert.ordering)
 	}
 	w.countDetails(c)
 	w.text("AutoDeleteOnIdle", formatDuration(p.AutoDeleteOnIdle))
@@ -223,7 +223,7 @@ func (q *queue) describe() string {
 	if q.topic == nil {
 		w.bool("EnableExpress", false)
 	}
-	w.some("ForwardDeadLetteredMessagesTo", forwardURI(p.ForwardDeadLettersTo))
+	w.optionalText("ForwardDeadLetteredMessagesTo", forwardURI(p.ForwardDeadLettersTo))
 	if q.topic == nil {
 		w.int("MaxMessageSizeInKilobytes", int64(q.maxSize()>>10))
 	}
@@ -231,27 +231,27 @@ func (q *queue) describe() string {
 	return w.String()
 }
 
-func (w *writer) access(p *QueueProperties) {
-	if p.kept.access != "" {
-		w.WriteString("<AuthorizationRules>" + p.kept.access + "</AuthorizationRules>")
+func (w *xmlWriter) authorizationRules(p *QueueProperties) {
+	if p.inert.access != "" {
+		w.WriteString("<AuthorizationRules>" + p.inert.access + "</AuthorizationRules>")
 	}
 }
 
 // megabytes returns the MaxSizeInMegabytes to report.
 func (p *QueueProperties) megabytes() int64 {
-	if p.kept.megabytes <= 0 {
+	if p.inert.megabytes <= 0 {
 		return 1024
 	}
-	return int64(p.kept.megabytes)
+	return int64(p.inert.megabytes)
 }
 
-func (w *writer) times(created, updated, accessed time.Time) {
+func (w *xmlWriter) times(created, updated, accessed time.Time) {
 	w.text("CreatedAt", formatTime(created))
 	w.text("UpdatedAt", formatTime(updated))
 	w.text("AccessedAt", formatTime(accessed))
 }
 
-func (w *writer) countDetails(c Counts) {
+func (w *xmlWriter) countDetails(c Counts) {
 	w.WriteString(`<CountDetails xmlns:d2p1="http://schemas.microsoft.com/netservices/2011/06/servicebus">`)
 	w.int("d2p1:ActiveMessageCount", int64(c.Active))
 	w.int("d2p1:DeadLetterMessageCount", int64(c.DeadLettered))
@@ -263,20 +263,20 @@ func (w *writer) countDetails(c Counts) {
 
 // describe returns the XML description of a topic.
 func (t *topic) describe() string {
-	var w writer
+	var w xmlWriter
 	p, c := t.p, t.waiting.counts()
 	w.WriteString("<TopicDescription" + schemas + ">")
 	w.text("DefaultMessageTimeToLive", formatDuration(p.TimeToLive))
 	w.int("MaxSizeInMegabytes", p.megabytes())
 	w.bool("RequiresDuplicateDetection", p.DuplicateDetection)
 	w.text("DuplicateDetectionHistoryTimeWindow", formatDuration(p.Window))
-	w.bool("EnableBatchedOperations", !p.kept.noBatches)
+	w.bool("EnableBatchedOperations", !p.inert.noBatches)
 	w.int("SizeInBytes", c.Bytes)
-	w.access(p)
+	w.authorizationRules(p)
 	w.text("Status", p.status())
-	w.some("UserMetadata", p.UserMetadata)
+	w.optionalText("UserMetadata", p.UserMetadata)
 	w.times(t.created, t.updated, t.accessed)
-	w.bool("SupportOrdering", p.kept.ordering)
+	w.bool("SupportOrdering", p.inert.ordering)
 	w.countDetails(c)
 	w.int("SubscriptionCount", int64(len(t.subs)))
 	w.text("AutoDeleteOnIdle", formatDuration(p.AutoDeleteOnIdle))
@@ -304,15 +304,15 @@ func (t *topic) filterCounts() (sql, correlations int64) {
 	return sql, correlations
 }
 
-// entry returns a response with one entity.
-func (s *Server) entry(r *atomRequest, status int, title, description string) atomAnswer {
-	return atomAnswer{status, s.entryText("https://"+r.host+"/"+r.path, title, description)}
+// entryResponse returns a response with one entity.
+func (s *Server) entryResponse(r *atomRequest, status int, title, description string) atomResponse {
+	return atomResponse{status, s.entryText("https://"+r.host+"/"+r.path, title, description)}
 }
 
 // entryText formats an Atom entry. Some clients parse the entity names from its
 // ID.
 func (s *Server) entryText(id, title, description string) string {
-	var w writer
+	var w xmlWriter
 	now := formatTime(s.clock.Now())
 	w.WriteString(`<entry xmlns="http://www.w3.org/2005/Atom">`)
 	w.text("id", id)
@@ -324,12 +324,12 @@ func (s *Server) entryText(id, title, description string) string {
 	return w.String()
 }
 
-// item is one entry of a feed.
-type item struct{ path, title, description string }
+// feedItem is one entry of a feed.
+type feedItem struct{ path, title, description string }
 
-// feed returns a response with the requested page of a list.
-func (s *Server) feed(r *atomRequest, title string, n int, get func(int) item) atomAnswer {
-	var w writer
+// feedResponse returns a response with the requested page of a list.
+func (s *Server) feedResponse(r *atomRequest, title string, n int, get func(int) feedItem) atomResponse {
+	var w xmlWriter
 	w.WriteString(`<feed xmlns="http://www.w3.org/2005/Atom"><title type="text">` + title + `</title>`)
 	w.text("id", "https://"+r.host+"/"+r.path)
 	w.text("updated", formatTime(s.clock.Now()))
@@ -338,10 +338,10 @@ func (s *Server) feed(r *atomRequest, title string, n int, get func(int) item) a
 		w.WriteString(s.entryText("https://"+r.host+"/"+x.path, x.title, x.description))
 	}
 	w.WriteString("</feed>")
-	return atomAnswer{http.StatusOK, w.String()}
+	return atomResponse{http.StatusOK, w.String()}
 }
 
-func (s *Server) listQueues(r *atomRequest) atomAnswer {
+func (s *Server) listQueuesLocked(r *atomRequest) atomResponse {
 	var qs []*queue
 	for _, q := range s.queues {
 		if q.parent == nil && q.topic == nil {
@@ -349,24 +349,26 @@ func (s *Server) listQueues(r *atomRequest) atomAnswer {
 		}
 	}
 	slices.SortFunc(qs, func(a, b *queue) int { return strings.Compare(a.path, b.path) })
-	return s.feed(r, "Queues", len(qs), func(i int) item { return item{qs[i].path, qs[i].path, qs[i].describe()} })
+	return s.feedResponse(r, "Queues", len(qs), func(i int) feedItem { return feedItem{qs[i].path, qs[i].path, qs[i].describe()} })
 }
 
-func (s *Server) listTopics(r *atomRequest) atomAnswer {
+func (s *Server) listTopicsLocked(r *atomRequest) atomResponse {
 	var ts []*topic
 	for _, t := range s.topics {
 		ts = append(ts, t)
 	}
 	slices.SortFunc(ts, func(a, b *topic) int { return strings.Compare(a.path, b.path) })
-	return s.feed(r, "Topics", len(ts), func(i int) item { return item{ts[i].path, ts[i].path, ts[i].describe()} })
+	return s.feedResponse(r, "Topics", len(ts), func(i int) feedItem { return feedItem{ts[i].path, ts[i].path, ts[i].describe()} })
 }
 
-func (s *Server) listSubscriptions(r *atomRequest, t *topic) atomAnswer {
-	return s.feed(r, "Subscriptions", len(t.subs), func(i int) item { return item{t.subs[i].path, t.subs[i].lastName(), t.subs[i].describe()} })
+func (s *Server) listSubscriptionsLocked(r *atomRequest, t *topic) atomResponse {
+	return s.feedResponse(r, "Subscriptions", len(t.subs), func(i int) feedItem {
+		return feedItem{t.subs[i].path, t.subs[i].subscriptionName(), t.subs[i].describe()}
+	})
 }
 
-func (s *Server) namespaceInfo(r *atomRequest) atomAnswer {
-	var w writer
+func (s *Server) namespaceInfo(r *atomRequest) atomResponse {
+	var w xmlWriter
 	w.WriteString("<NamespaceInfo" + schemas + ">")
 	w.text("CreatedTime", formatTime(s.created))
 	w.text("MessagingSKU", "Standard")
@@ -374,5 +376,5 @@ func (s *Server) namespaceInfo(r *atomRequest) atomAnswer {
 	w.text("Name", "onceline")
 	w.text("NamespaceType", "Messaging")
 	w.WriteString("</NamespaceInfo>")
-	return s.entry(r, http.StatusOK, "onceline", w.String())
+	return s.entryResponse(r, http.StatusOK, "onceline", w.String())
 }

@@ -29,7 +29,7 @@ type channel struct {
 }
 
 func newChannel(c *conn, number uint16, g amqp.Begin) *channel {
-	return &channel{c: c, number: number, links: map[uint32]*link{}, nextIn: g.NextOutgoingID, granted: window,
+	return &channel{c: c, number: number, links: map[uint32]*link{}, nextIn: g.NextOutgoingID, granted: sessionWindow,
 		nextOut: 1, room: g.IncomingWindow}
 }
 
@@ -41,9 +41,9 @@ func (ch *channel) end(now time.Time) {
 	clear(ch.links)
 }
 
-// flow handles a flow frame, which updates the session's windows and, if it has
-// a handle, a link's credit.
-func (ch *channel) flow(fields *amqp.Fields) error {
+// handleFlow handles a flow frame, which updates the session's windows and, if
+// it has a handle, a link's credit.
+func (ch *channel) handleFlow(fields *amqp.Fields) error {
 	w, err := amqp.ReadFlow(fields)
 	if err != nil {
 		return err
@@ -67,7 +67,7 @@ func (ch *channel) flow(fields *amqp.Fields) error {
 		if w.Echo {
 			ch.sendFlow()
 		}
-		ch.resume(now)
+		ch.resumeDeliveries(now)
 		return nil
 	}
 	l := ch.links[w.Handle]
@@ -75,47 +75,47 @@ func (ch *channel) flow(fields *amqp.Fields) error {
 		return nil // the server has just detached the link
 	}
 	if l.receives || l.node != nil { // the link doesn't receive an entity's messages, so no Receive fault applies
-		l.grant(w, now)
+		l.applyCredit(w, now)
 		return nil
 	}
 	inj := s.matchFault(fault.Receive, "flow", l.path())
 	if inj == nil {
-		l.grant(w, now)
+		l.applyCredit(w, now)
 		return nil
 	}
 	s.injectFaultLocked(inj, ch.c, func(now time.Time, _ bool) bool {
 		if !l.gone {
-			l.grant(w, now)
+			l.applyCredit(w, now)
 		}
 		return !l.gone
 	}, func(code int) { l.detach(errorFor(code)) })
 	return nil
 }
 
-// resume restarts deliveries that waited for the session window or for the
-// client to read.
-func (ch *channel) resume(now time.Time) {
+// resumeDeliveries restarts deliveries that waited for the session window or
+// for the client to read.
+func (ch *channel) resumeDeliveries(now time.Time) {
 	for _, l := range ch.links {
-		l.pump(now)
+		l.deliverReady(now)
 	}
 }
 
 // sendFlow sends a flow frame with only the session's windows.
 func (ch *channel) sendFlow() {
-	ch.granted = window
-	b, at := ch.c.begin(amqp.FrameAMQP, ch.number)
-	ch.c.send(ch.windows().Append(b), at)
+	ch.granted = sessionWindow
+	b, at := ch.c.beginFrame(amqp.FrameAMQP, ch.number)
+	ch.c.sendFrame(ch.windows().Append(b), at)
 }
 
 func (ch *channel) windows() amqp.Flow {
 	next := ch.nextIn
-	return amqp.Flow{NextIncomingID: &next, IncomingWindow: ch.granted, NextOutgoingID: ch.nextOut, OutgoingWindow: window}
+	return amqp.Flow{NextIncomingID: &next, IncomingWindow: ch.granted, NextOutgoingID: ch.nextOut, OutgoingWindow: sessionWindow}
 }
 
 // sendDisposition sends a disposition that settles one delivery, in either direction.
 func (ch *channel) sendDisposition(role bool, id uint32, state amqp.State) {
-	b, at := ch.c.begin(amqp.FrameAMQP, ch.number)
-	ch.c.send(amqp.Disposition{Role: role, First: id, Last: id, Settled: true, State: state}.Append(b), at)
+	b, at := ch.c.beginFrame(amqp.FrameAMQP, ch.number)
+	ch.c.sendFrame(amqp.Disposition{Role: role, First: id, Last: id, Settled: true, State: state}.Append(b), at)
 }
 
 // sendMessage sends a message, split to fit the client's frame size. Frames
@@ -139,31 +139,31 @@ func (ch *channel) sendTransfer(t amqp.Transfer, payload []byte) {
 	}
 	ch.room--
 	ch.nextOut++
-	b, at := ch.c.begin(amqp.FrameAMQP, ch.number)
-	ch.c.send(append(t.Append(b), payload...), at)
+	b, at := ch.c.beginFrame(amqp.FrameAMQP, ch.number)
+	ch.c.sendFrame(append(t.Append(b), payload...), at)
 }
 
 func (ch *channel) flushHeld() {
 	for len(ch.held) > 0 && ch.room > 0 {
 		ch.room--
 		ch.nextOut++
-		b, at := ch.c.begin(amqp.FrameAMQP, ch.number)
+		b, at := ch.c.beginFrame(amqp.FrameAMQP, ch.number)
 		b = append(b[:at], ch.held[0]...)
-		ch.c.send(b, at)
+		ch.c.sendFrame(b, at)
 		ch.held = ch.held[1:]
 	}
 }
 
-// ready reports whether a message may be sent now.
-func (ch *channel) ready() bool {
+// canSend reports whether a message may be sent now.
+func (ch *channel) canSend() bool {
 	if ch.room == 0 || len(ch.held) > 0 {
 		return false
 	}
-	if ch.c.full() {
+	if ch.c.isCongested() {
 		ch.c.stalled.Store(true)
 		// Check again, because the writer may have drained the output before
 		// the flag was set.
-		return !ch.c.full()
+		return !ch.c.isCongested()
 	}
 	return true
 }

@@ -10,12 +10,12 @@ import (
 )
 
 const (
-	maxFrame   = 65536 // frame size in bytes in both directions, as the service announces
-	channelMax = 4999  // highest channel number of a connection
-	window     = 5000  // transfers that a client may send before the next flow
-	idle       = 4 * time.Minute
-	congested  = 1 << 20 // unwritten bytes at which deliveries pause
-	overfull   = 8 << 20 // unwritten bytes at which reading pauses
+	maxFrame          = 65536 // frame size in bytes in both directions, as the service announces
+	channelMax        = 4999  // highest channel number of a connection
+	sessionWindow     = 5000  // transfers that a client may send before the next flow
+	idleTimeout       = 4 * time.Minute
+	pauseDeliveriesAt = 1 << 20 // unwritten bytes at which deliveries pause
+	pauseReadingAt    = 8 << 20 // unwritten bytes at which reading pauses
 )
 
 // conn is an AMQP connection. Its reader goroutine handles frames under the
@@ -67,23 +67,23 @@ func (c *conn) serve() {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		c.write()
+		c.writeLoop()
 	}()
-	err := c.read()
+	err := c.readLoop()
 	if err != nil && err != errEnd {
 		c.s.tracef("conn %s: %v", c.nc.RemoteAddr(), err)
 	}
-	c.finish()
+	c.closeAfterFlush()
 	<-done
 	c.nc.Close()
 	c.s.mu.Lock()
 	defer c.s.mu.Unlock()
-	c.end(c.s.clock.Now())
+	c.endLocked(c.s.clock.Now())
 }
 
-// end removes the connection and its links, which releases their sessions.
+// endLocked removes the connection and its links, which releases their sessions.
 // Message locks remain until they expire (SB-F-15).
-func (c *conn) end(now time.Time) {
+func (c *conn) endLocked(now time.Time) {
 	if c.ended {
 		return
 	}
@@ -101,69 +101,70 @@ func (c *conn) end(now time.Time) {
 // cut closes the connection without a close frame.
 func (c *conn) cut() {
 	c.fail()
-	c.signal()
+	c.wakeWriter()
 }
 
-// finish makes the writer flush its output and stop.
-func (c *conn) finish() {
+// closeAfterFlush makes the writer flush its output and stop.
+func (c *conn) closeAfterFlush() {
 	c.mu.Lock()
 	c.last = true
 	c.cond.Broadcast()
 	c.mu.Unlock()
 	c.nc.SetWriteDeadline(time.Now().Add(time.Second)) // don't wait for a client that doesn't read
-	c.signal()
+	c.wakeWriter()
 }
 
-func (c *conn) signal() {
+func (c *conn) wakeWriter() {
 	select {
 	case c.wake <- struct{}{}:
 	default:
 	}
 }
 
-// begin locks c.mu, starts a frame and returns the buffer to append to. The
-// caller must then call send.
-func (c *conn) begin(typ byte, channel uint16) ([]byte, int) {
+// beginFrame locks c.mu, starts a frame and returns the buffer to append to. The
+// caller must then call sendFrame.
+func (c *conn) beginFrame(typ byte, channel uint16) ([]byte, int) {
 	c.mu.Lock()
 	return amqp.BeginFrame(c.out, typ, channel)
 }
 
-// send completes the frame that begin started, and unlocks c.mu. It wakes the
-// writer only if the output was empty; otherwise the writer is already awake.
-func (c *conn) send(b []byte, at int) {
+// sendFrame completes the frame that beginFrame started, and unlocks c.mu. It
+// wakes the writer only if the output was empty; otherwise the writer is
+// already awake.
+func (c *conn) sendFrame(b []byte, at int) {
 	first := len(c.out) == 0
 	if !c.closed {
 		c.out = amqp.EndFrame(b, at)
 	}
 	c.mu.Unlock()
 	if first {
-		c.signal()
+		c.wakeWriter()
 	}
 }
 
-// full reports whether deliveries must pause because the client reads too
+// isCongested reports whether deliveries must pause because the client reads too
 // slowly.
-func (c *conn) full() bool {
+func (c *conn) isCongested() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return len(c.out) > congested || c.closed
+	return len(c.out) > pauseDeliveriesAt || c.closed
 }
 
-// waitForRoom blocks while the unwritten output exceeds overfull.
+// waitForRoom blocks while the unwritten output exceeds pauseReadingAt.
 func (c *conn) waitForRoom() {
 	c.mu.Lock()
-	for len(c.out) > overfull && !c.closed && !c.last {
+	for len(c.out) > pauseReadingAt && !c.closed && !c.last {
 		c.cond.Wait()
 	}
 	c.mu.Unlock()
 }
 
-// write is the writer goroutine. It sends the contents of c.out, and heartbeats
-// when idle. It returns after closeAfterFlush or cut, and closes the
+// writeLoop is the writer goroutine. It sends the contents of c.out, and
+// heartbeats when idle. It returns after closeAfterFlush or cut, and closes the
 // connection.
-func (c *conn) write() {
+func (c *conn) writeLoop() {
 	defer c.nc.Close()
-	tick := time.NewTimer(idle)
+	tick := time.NewTimer(idleTimeout)
 	defer tick.Stop()
 	for {
 		b, last, closed := c.takeOut()
@@ -177,7 +178,7 @@ func (c *conn) write() {
 			}
 			c.recycleBuffer(b)
 			if c.stalled.Swap(false) {
-				c.resume()
+				c.resumeDeliveries()
 			}
 			continue
 		case last:
@@ -185,13 +186,13 @@ func (c *conn) write() {
 		}
 		beat := time.Duration(c.beat.Load())
 		if beat == 0 {
-			beat = idle
+			beat = idleTimeout
 		}
 		tick.Reset(beat)
 		select {
 		case <-c.wake:
 		case <-tick.C:
-			if time.Since(time.Unix(0, c.heard.Load())) > 2*idle {
+			if time.Since(time.Unix(0, c.heard.Load())) > 2*idleTimeout {
 				c.fail()
 				return
 			}
@@ -217,7 +218,7 @@ func (c *conn) takeOut() (b []byte, last, closed bool) {
 
 // recycleBuffer keeps a written buffer for reuse.
 func (c *conn) recycleBuffer(b []byte) {
-	if cap(b) > congested {
+	if cap(b) > pauseDeliveriesAt {
 		return
 	}
 	c.mu.Lock()
@@ -241,19 +242,19 @@ func (c *conn) fail() {
 	c.nc.Close()
 }
 
-// dead reports whether the connection is broken or cut.
-func (c *conn) dead() bool {
+// isClosed reports whether the connection is broken or cut.
+func (c *conn) isClosed() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.closed
 }
 
-// resume restarts deliveries after congested output has drained.
-func (c *conn) resume() {
+// resumeDeliveries restarts deliveries after congested output has drained.
+func (c *conn) resumeDeliveries() {
 	c.s.mu.Lock()
 	defer c.s.mu.Unlock()
 	now := c.s.clock.Now()
 	for _, ch := range c.channels {
-		ch.resume(now)
+		ch.resumeDeliveries(now)
 	}
 }

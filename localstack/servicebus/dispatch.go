@@ -6,11 +6,12 @@ import (
 	"github.com/onceline/onceline/localstack/servicebus/amqp"
 )
 
-// pump delivers ready messages to the receivers that have credit, round-robin.
-func (q *queue) pump(now time.Time) {
+// deliverReady delivers ready messages to the receivers that have credit,
+// round-robin.
+func (q *queue) deliverReady(now time.Time) {
 	if q.fanout != nil {
 		for _, sub := range q.fanout.subs {
-			sub.pump(now)
+			sub.deliverReady(now)
 		}
 		return
 	}
@@ -18,12 +19,12 @@ func (q *queue) pump(now time.Time) {
 		q.grantSessions(now)
 		return
 	}
-	for q.ready.head != nil && len(q.rotation) > 0 && q.mayDeliverLocked() {
+	for q.ready.head != nil && len(q.rotation) > 0 && q.quotaAllowsDelivery() {
 		if q.turn >= len(q.rotation) {
 			q.turn = 0
 		}
 		l := q.rotation[q.turn]
-		if l.credit == 0 || l.gone || !l.ch.ready() {
+		if l.credit == 0 || l.gone || !l.ch.canSend() {
 			// The receiver rejoins the rotation with its next flow frame, or
 			// when its connection's output has drained.
 			q.removeFromRotation(l)
@@ -85,14 +86,14 @@ func (l *link) deliver(m *message, now time.Time) {
 	t := amqp.Transfer{Handle: l.attach.Handle, Settled: l.settled}
 	if l.settled {
 		t.DeliveryID = ch.out.add(delivery{})
-		t.DeliveryTag = deliveryTag(q.s.newToken())
+		t.DeliveryTag = deliveryTag(q.s.newLockTokenLocked())
 	} else {
 		t.DeliveryID = ch.out.add(delivery{l, m.token})
 		t.DeliveryTag = deliveryTag(m.token)
 	}
 	q.s.scratch = m.append(q.s.scratch[:0], false)
 	ch.sendMessage(t, q.s.scratch)
-	if q.s.traced() {
+	if q.s.tracing() {
 		q.s.tracef("deliver %s: %d", q.path, m.seq)
 	}
 }

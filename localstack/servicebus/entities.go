@@ -60,7 +60,7 @@ type Rule struct {
 func (s *Server) SetRules(topic, subscription string, rules ...Rule) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	q := s.queues[key(topic+"/Subscriptions/"+subscription)]
+	q := s.queues[entityKey(topic+"/Subscriptions/"+subscription)]
 	if q == nil {
 		return fmt.Errorf("%w: subscription %s of %s", ErrNotFound, subscription, topic)
 	}

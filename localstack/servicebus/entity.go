@@ -77,11 +77,11 @@ type QueueProperties struct {
 	AutoDeleteOnIdle time.Duration
 	UserMetadata     string
 
-	kept kept
+	inert inertSettings
 }
 
-// complete fills in the defaults and validates the properties.
-func (p *QueueProperties) complete() error {
+// applyDefaultsAndCheck fills in the defaults and validates the properties.
+func (p *QueueProperties) applyDefaultsAndCheck() error {
 	if p.LockDuration == 0 {
 		p.LockDuration = DefaultLock
 	}
@@ -132,9 +132,9 @@ func checkName(name string, limit int) error {
 	return nil
 }
 
-// key normalizes an address for the server's maps. Entity names are
+// entityKey normalizes an address for the server's maps. Entity names are
 // case-insensitive.
-func key(address string) string {
+func entityKey(address string) string {
 	if i := strings.Index(address, "://"); i >= 0 { // clients may write a whole URL
 		rest := address[i+3:]
 		if j := strings.IndexByte(rest, '/'); j >= 0 {

@@ -36,17 +36,17 @@ func (s *Server) matchFault(op fault.Op, api, path string) *fault.Injection {
 	if s.faults.Armed() == nil {
 		return nil
 	}
-	return s.faults.Strike(op.Ops(), api, matches(path))
+	return s.faults.Strike(op.Ops(), api, pathMatcher(path))
 }
 
 func (s *Server) matchDeliveryFault(api, path string) *fault.Injection {
 	if s.faults.Armed() == nil {
 		return nil
 	}
-	return s.faults.StrikeHandout(api, matches(path))
+	return s.faults.StrikeHandout(api, pathMatcher(path))
 }
 
-func matches(path string) func(string) bool {
+func pathMatcher(path string) func(string) bool {
 	return func(match string) bool {
 		return match == "" || strings.EqualFold(strings.Trim(match, "/"), path)
 	}
@@ -68,7 +68,7 @@ func (s *Server) injectFaultLocked(inj *fault.Injection, c *conn, apply func(now
 	case fault.Error:
 		refuse(fault.Codes{Throttled: busy, Denied: 401, Unavailable: 500}.For(f))
 		if f.Cut {
-			c.finish()
+			c.closeAfterFlush()
 		}
 		return
 	case fault.Delay:
@@ -78,13 +78,13 @@ func (s *Server) injectFaultLocked(inj *fault.Injection, c *conn, apply func(now
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			defer close(paused)
-			if s.closed || c.ended || c.dead() { // the delayed request was lost with its connection
+			if s.closed || c.ended || c.isClosed() { // the delayed request was lost with its connection
 				return
 			}
 			apply(s.clock.Now(), true)
 			inj.Answered(true)
 			if f.Cut {
-				c.finish()
+				c.closeAfterFlush()
 			}
 		})
 		return

@@ -17,9 +17,9 @@ var errEnd = errors.New("servicebus: the client closed the connection")
 // name and value.
 var mechanisms = []amqp.Symbol{"MSSBCBS", "PLAIN", "ANONYMOUS", "EXTERNAL"}
 
-// read performs the handshake, and then handles frames until the connection
+// readLoop performs the handshake, and then handles frames until the connection
 // ends.
-func (c *conn) read() error {
+func (c *conn) readLoop() error {
 	if err := c.handshake(); err != nil {
 		return err
 	}
@@ -35,18 +35,19 @@ func (c *conn) read() error {
 		if f.Type != amqp.FrameAMQP {
 			return c.refuse(fmt.Errorf("%w: a SASL frame after the handshake", amqp.ErrSyntax))
 		}
-		if err := c.frame(f); err != nil {
+		if err := c.handleFrame(f); err != nil {
 			return c.refuse(err)
 		}
 		if c.paused != nil {
-			c.pause()
+			c.waitForDelayedRequest()
 		}
 		c.waitForRoom()
 	}
 }
 
-// pause waits until a delayed request has run or the connection has closed.
-func (c *conn) pause() {
+// waitForDelayedRequest waits until a delayed request has run or the connection
+// has closed.
+func (c *conn) waitForDelayedRequest() {
 	select {
 	case <-c.paused:
 	case <-c.done:
@@ -61,33 +62,33 @@ func (c *conn) handshake() error {
 		return err
 	}
 	if p == amqp.ProtocolSASL {
-		c.header(amqp.ProtocolSASL)
-		if err := c.negotiate(); err != nil {
+		c.sendProtocolHeader(amqp.ProtocolSASL)
+		if err := c.negotiateSASL(); err != nil {
 			return err
 		}
 		if p, err = c.fr.Protocol(); err != nil {
 			return err
 		}
 	}
-	c.header(amqp.ProtocolAMQP)
+	c.sendProtocolHeader(amqp.ProtocolAMQP)
 	if p != amqp.ProtocolAMQP { // the header above told the client which protocol is supported
 		return fmt.Errorf("%w: protocol %d", amqp.ErrSyntax, p)
 	}
 	return nil
 }
 
-func (c *conn) header(protocol byte) {
+func (c *conn) sendProtocolHeader(protocol byte) {
 	c.mu.Lock()
 	c.out = amqp.AppendProtocol(c.out, protocol)
 	c.mu.Unlock()
-	c.signal()
+	c.wakeWriter()
 }
 
-// negotiate performs the SASL exchange. ANONYMOUS leaves authorization to $cbs
-// tokens. PLAIN is checked against the server's keys, if it has any.
-func (c *conn) negotiate() error {
-	b, at := c.begin(amqp.FrameSASL, 0)
-	c.send(amqp.AppendMechanisms(b, mechanisms), at)
+// negotiateSASL performs the SASL exchange. ANONYMOUS leaves authorization to
+// $cbs tokens. PLAIN is checked against the server's keys, if it has any.
+func (c *conn) negotiateSASL() error {
+	b, at := c.beginFrame(amqp.FrameSASL, 0)
+	c.sendFrame(amqp.AppendMechanisms(b, mechanisms), at)
 	f, err := c.fr.Next()
 	if err != nil {
 		return err
@@ -116,8 +117,8 @@ func (c *conn) negotiate() error {
 		outcome = 1
 	}
 	c.s.tracef("sasl %s: outcome %d", mechanism, outcome)
-	b, at = c.begin(amqp.FrameSASL, 0)
-	c.send(amqp.AppendOutcome(b, outcome), at)
+	b, at = c.beginFrame(amqp.FrameSASL, 0)
+	c.sendFrame(amqp.AppendOutcome(b, outcome), at)
 	if outcome != 0 {
 		return errEnd
 	}
@@ -135,8 +136,8 @@ func (c *conn) refuse(err error) error {
 	default:
 		return err // a network error, so nothing can be sent
 	}
-	b, at := c.begin(amqp.FrameAMQP, 0)
-	c.send(amqp.AppendClosing(b, amqp.CodeClose, 0, amqp.Error{Condition: condition, Description: err.Error()}), at)
+	b, at := c.beginFrame(amqp.FrameAMQP, 0)
+	c.sendFrame(amqp.AppendClosing(b, amqp.CodeClose, 0, amqp.Error{Condition: condition, Description: err.Error()}), at)
 	return err
 }
 
@@ -152,8 +153,8 @@ func notAllowed(format string, args ...any) error {
 	return &protocolError{"amqp:not-allowed", fmt.Sprintf(format, args...)}
 }
 
-// frame handles one AMQP frame.
-func (c *conn) frame(f amqp.Frame) error {
+// handleFrame handles one AMQP frame.
+func (c *conn) handleFrame(f amqp.Frame) error {
 	r := amqp.NewReader(f.Body)
 	code, fields, err := r.Composite()
 	if err != nil {
@@ -161,10 +162,10 @@ func (c *conn) frame(f amqp.Frame) error {
 	}
 	switch code {
 	case amqp.CodeOpen:
-		return c.open(&fields)
+		return c.handleOpen(&fields)
 	case amqp.CodeClose:
-		b, at := c.begin(amqp.FrameAMQP, 0)
-		c.send(amqp.AppendClosing(b, amqp.CodeClose, 0, amqp.Error{}), at)
+		b, at := c.beginFrame(amqp.FrameAMQP, 0)
+		c.sendFrame(amqp.AppendClosing(b, amqp.CodeClose, 0, amqp.Error{}), at)
 		return errEnd
 	case amqp.CodeBegin:
 		return c.beginSession(f.Channel, &fields)
@@ -183,15 +184,15 @@ func (c *conn) frame(f amqp.Frame) error {
 	}
 	switch code {
 	case amqp.CodeTransfer:
-		return ch.transfer(&fields, r.Rest())
+		return ch.handleTransfer(&fields, r.Rest())
 	case amqp.CodeDisposition:
-		return ch.disposition(&fields)
+		return ch.handleDisposition(&fields)
 	case amqp.CodeFlow:
-		return ch.flow(&fields)
+		return ch.handleFlow(&fields)
 	case amqp.CodeAttach:
-		return ch.attach(&fields)
+		return ch.handleAttach(&fields)
 	case amqp.CodeDetach:
-		return ch.detach(&fields)
+		return ch.handleDetach(&fields)
 	case amqp.CodeEnd:
 		c.endSession(ch)
 		return nil
@@ -199,7 +200,7 @@ func (c *conn) frame(f amqp.Frame) error {
 	return fmt.Errorf("%w: performative 0x%x", amqp.ErrSyntax, code)
 }
 
-func (c *conn) open(fields *amqp.Fields) error {
+func (c *conn) handleOpen(fields *amqp.Fields) error {
 	o, err := amqp.ReadOpen(fields)
 	if err != nil {
 		return err
@@ -210,15 +211,15 @@ func (c *conn) open(fields *amqp.Fields) error {
 		c.peerFrame = min(max(o.MaxFrameSize, 512), maxFrame)
 	}
 	c.s.mu.Unlock()
-	beat := idle
+	beat := idleTimeout
 	if o.IdleTimeout > 0 {
 		beat = min(beat, time.Duration(o.IdleTimeout)*time.Millisecond/2)
 	}
 	c.beat.Store(int64(max(beat, time.Millisecond)))
 	c.s.tracef("open %s", o.Container)
-	b, at := c.begin(amqp.FrameAMQP, 0)
-	c.send(amqp.Open{Container: "onceline-servicebus", MaxFrameSize: maxFrame, ChannelMax: channelMax,
-		IdleTimeout: uint32(idle / time.Millisecond)}.Append(b), at)
+	b, at := c.beginFrame(amqp.FrameAMQP, 0)
+	c.sendFrame(amqp.Open{Container: "onceline-servicebus", MaxFrameSize: maxFrame, ChannelMax: channelMax,
+		IdleTimeout: uint32(idleTimeout / time.Millisecond)}.Append(b), at)
 	return nil
 }
 
@@ -237,9 +238,9 @@ func (c *conn) beginSession(number uint16, fields *amqp.Fields) error {
 	}
 	ch := newChannel(c, number, g)
 	c.channels[number] = ch
-	b, at := c.begin(amqp.FrameAMQP, number)
-	c.send(amqp.Begin{RemoteChannel: number, NextOutgoingID: ch.nextOut, IncomingWindow: window,
-		OutgoingWindow: window, HandleMax: handleMax}.Append(b), at)
+	b, at := c.beginFrame(amqp.FrameAMQP, number)
+	c.sendFrame(amqp.Begin{RemoteChannel: number, NextOutgoingID: ch.nextOut, IncomingWindow: sessionWindow,
+		OutgoingWindow: sessionWindow, HandleMax: handleMax}.Append(b), at)
 	return nil
 }
 
@@ -248,6 +249,6 @@ func (c *conn) endSession(ch *channel) {
 	defer c.s.mu.Unlock()
 	ch.end(c.s.clock.Now())
 	delete(c.channels, ch.number)
-	b, at := c.begin(amqp.FrameAMQP, ch.number)
-	c.send(amqp.AppendClosing(b, amqp.CodeEnd, 0, amqp.Error{}), at)
+	b, at := c.beginFrame(amqp.FrameAMQP, ch.number)
+	c.sendFrame(amqp.AppendClosing(b, amqp.CodeEnd, 0, amqp.Error{}), at)
 }

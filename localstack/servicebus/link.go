@@ -55,8 +55,8 @@ func (l *link) path() string {
 	return ""
 }
 
-// attach handles an attach frame.
-func (ch *channel) attach(fields *amqp.Fields) error {
+// handleAttach handles an attach frame.
+func (ch *channel) handleAttach(fields *amqp.Fields) error {
 	a, err := amqp.ReadAttach(fields)
 	if err != nil {
 		return err
@@ -107,11 +107,11 @@ func (l *link) open(address string, now time.Time) {
 		return
 	}
 	if need := l.missingClaims(address); need != 0 {
-		l.refuse(amqp.Error{Condition: "amqp:unauthorized-access", Description: denial(need, address)})
+		l.refuse(amqp.Error{Condition: "amqp:unauthorized-access", Description: denialText(need, address)})
 		return
 	}
-	if node := s.node(address); node != nil {
-		if node.cbs && l.ch.c.hasNode(l) {
+	if node := s.nodeAtLocked(address); node != nil {
+		if node.cbs && l.ch.c.hasOtherCBSLinkLocked(l) {
 			// The service allows one pair of $cbs links per connection (SB-F-42).
 			l.refuse(amqp.Error{Condition: "amqp:not-allowed", Description: "A link to $cbs is open already on this connection."})
 			return
@@ -133,7 +133,7 @@ func notFound(address string) amqp.Error {
 }
 
 func (l *link) openSender(address string) {
-	t := l.ch.c.s.target(address)
+	t := l.ch.c.s.targetAtLocked(address)
 	switch {
 	case t == nil:
 		l.refuse(notFound(address))
@@ -147,7 +147,7 @@ func (l *link) openSender(address string) {
 }
 
 func (l *link) openReceiver(address string, now time.Time) {
-	q := l.ch.c.s.queues[key(address)]
+	q := l.ch.c.s.queues[entityKey(address)]
 	switch {
 	case q == nil:
 		l.refuse(notFound(address))
@@ -192,8 +192,8 @@ func (l *link) accept(props amqp.Map) {
 	if l.muted {
 		return
 	}
-	b, at := l.ch.c.begin(amqp.FrameAMQP, l.ch.number)
-	l.ch.c.send(a.Append(b), at)
+	b, at := l.ch.c.beginFrame(amqp.FrameAMQP, l.ch.number)
+	l.ch.c.sendFrame(a.Append(b), at)
 	if l.receives {
 		l.topUp()
 	}
@@ -207,8 +207,8 @@ func (l *link) refuse(e amqp.Error) {
 	if l.muted {
 		return
 	}
-	b, at := l.ch.c.begin(amqp.FrameAMQP, l.ch.number)
-	l.ch.c.send(a.Append(b), at)
+	b, at := l.ch.c.beginFrame(amqp.FrameAMQP, l.ch.number)
+	l.ch.c.sendFrame(a.Append(b), at)
 	l.detach(e)
 }
 
@@ -220,13 +220,13 @@ func (l *link) detach(e amqp.Error) {
 	l.ch.c.s.tracef("detach %s: %s", l.path(), e.Condition)
 	l.drop(l.ch.c.s.clock.Now())
 	delete(l.ch.links, l.attach.Handle)
-	b, at := l.ch.c.begin(amqp.FrameAMQP, l.ch.number)
-	l.ch.c.send(amqp.AppendClosing(b, amqp.CodeDetach, l.attach.Handle, e), at)
+	b, at := l.ch.c.beginFrame(amqp.FrameAMQP, l.ch.number)
+	l.ch.c.sendFrame(amqp.AppendClosing(b, amqp.CodeDetach, l.attach.Handle, e), at)
 }
 
-// detach handles the client's detach. It responds unless the server detached
-// first.
-func (ch *channel) detach(fields *amqp.Fields) error {
+// handleDetach handles the client's detach. It responds unless the server
+// detached first.
+func (ch *channel) handleDetach(fields *amqp.Fields) error {
 	handle := fields.Uint32()
 	if err := fields.Err(); err != nil {
 		return err
@@ -240,22 +240,22 @@ func (ch *channel) detach(fields *amqp.Fields) error {
 	}
 	l.drop(s.clock.Now())
 	delete(ch.links, handle)
-	b, at := ch.c.begin(amqp.FrameAMQP, ch.number)
-	ch.c.send(amqp.AppendClosing(b, amqp.CodeDetach, handle, amqp.Error{}), at)
+	b, at := ch.c.beginFrame(amqp.FrameAMQP, ch.number)
+	ch.c.sendFrame(amqp.AppendClosing(b, amqp.CodeDetach, handle, amqp.Error{}), at)
 	return nil
 }
 
 // drop removes the link from its entity. Message locks remain (SB-F-15), but a
 // session is released (SB-F-24).
 func (l *link) drop(now time.Time) {
-	l.leave()
+	l.stopDeliveries()
 	if l.session != nil {
 		l.session.release(false, now)
 	}
 }
 
-// leave stops deliveries to the link and ends its wait for a session.
-func (l *link) leave() {
+// stopDeliveries stops deliveries to the link and ends its wait for a session.
+func (l *link) stopDeliveries() {
 	if l.gone {
 		return
 	}
@@ -271,16 +271,17 @@ func (l *link) leave() {
 func (l *link) topUp() {
 	l.credit = senderCredit
 	ch := l.ch
-	ch.granted = window
+	ch.granted = sessionWindow
 	w := ch.windows()
 	w.Handle, w.HasHandle, w.DeliveryCount, w.LinkCredit = l.attach.Handle, true, l.count, l.credit
-	b, at := ch.c.begin(amqp.FrameAMQP, ch.number)
-	ch.c.send(w.Append(b), at)
+	b, at := ch.c.beginFrame(amqp.FrameAMQP, ch.number)
+	ch.c.sendFrame(w.Append(b), at)
 }
 
-// grant applies the link credit in a flow frame from the client. The credit is
-// relative to the deliveries that the client had seen when it sent the frame.
-func (l *link) grant(w amqp.Flow, now time.Time) {
+// applyCredit applies the link credit in a flow frame from the client. The
+// credit is relative to the deliveries that the client had seen when it sent
+// the frame.
+func (l *link) applyCredit(w amqp.Flow, now time.Time) {
 	if l.receives {
 		if w.Echo {
 			l.topUp()
@@ -289,7 +290,7 @@ func (l *link) grant(w amqp.Flow, now time.Time) {
 	}
 	credit := int32(w.DeliveryCount + w.LinkCredit - l.count)
 	l.credit = uint32(max(credit, 0))
-	l.pump(now)
+	l.deliverReady(now)
 	if w.Drain {
 		l.drain()
 	} else if w.Echo {
@@ -310,20 +311,20 @@ func (l *link) drain() {
 func (l *link) sendFlow(drain bool) {
 	w := l.ch.windows()
 	w.Handle, w.HasHandle, w.DeliveryCount, w.LinkCredit, w.Drain = l.attach.Handle, true, l.count, l.credit, drain
-	b, at := l.ch.c.begin(amqp.FrameAMQP, l.ch.number)
-	l.ch.c.send(w.Append(b), at)
+	b, at := l.ch.c.beginFrame(amqp.FrameAMQP, l.ch.number)
+	l.ch.c.sendFrame(w.Append(b), at)
 }
 
-// pump sends as many messages as the link has credit for.
-func (l *link) pump(now time.Time) {
+// deliverReady sends as many messages as the link has credit for.
+func (l *link) deliverReady(now time.Time) {
 	switch {
 	case l.gone || l.receives:
 	case l.node != nil:
 		l.flushReplies()
 	case l.session != nil:
-		l.session.pump(now)
+		l.session.deliverReady(now)
 	case l.q != nil && !l.q.sessionful():
 		l.q.addToRotation(l)
-		l.q.pump(now)
+		l.q.deliverReady(now)
 	}
 }

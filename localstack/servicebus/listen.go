@@ -62,16 +62,16 @@ func (s *Server) ServeConn(nc net.Conn) {
 	s.mu.Unlock()
 	go func() {
 		defer s.work.Done()
-		s.sniff(nc, s.tls)
+		s.detectAndServe(nc, s.tls)
 		s.mu.Lock()
 		delete(s.raw, nc)
 		s.mu.Unlock()
 	}()
 }
 
-// sniff detects the protocol from the first byte: 'A' is AMQP, 0x16 is TLS and
-// anything else is HTTP. It serves the connection until it ends.
-func (s *Server) sniff(nc net.Conn, config *tls.Config) {
+// detectAndServe detects the protocol from the first byte: 'A' is AMQP, 0x16 is
+// TLS and anything else is HTTP. It serves the connection until it ends.
+func (s *Server) detectAndServe(nc net.Conn, config *tls.Config) {
 	br := bufio.NewReaderSize(nc, 32<<10)
 	b, err := br.Peek(1)
 	switch {
@@ -89,7 +89,7 @@ func (s *Server) sniff(nc net.Conn, config *tls.Config) {
 		s.mu.Unlock()
 		c.serve()
 	case b[0] == 0x16 && config != nil:
-		s.sniff(tls.Server(&bufferedConn{Conn: nc, r: br}, config), nil)
+		s.detectAndServe(tls.Server(&bufferedConn{Conn: nc, r: br}, config), nil)
 	default:
 		s.http.serve(&bufferedConn{Conn: nc, r: br})
 	}

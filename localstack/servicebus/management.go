@@ -9,31 +9,31 @@ import (
 	"github.com/onceline/onceline/localstack/servicebus/amqp"
 )
 
-// manage executes a request to an entity's $management node, and returns the
-// response.
-func (s *Server) manage(r *request, now time.Time) answer {
+// manageLocked executes a request to an entity's $management node, and returns
+// the response.
+func (s *Server) manageLocked(r *request, now time.Time) mgmtResponse {
 	if costsCredits(r.operation) && !s.credits.Take(0) {
-		return failed(busy, throttled.Condition, throttled.Description)
+		return errorResponse(busy, throttled.Condition, throttled.Description)
 	}
 	if r.operation == "com.microsoft:schedule-message" || r.operation == "com.microsoft:cancel-scheduled-message" {
-		if s.claimsOfLocked(r.c, key(r.entity))&Send == 0 {
-			return failed(401, "amqp:unauthorized-access", denial(Send, r.entity))
+		if s.claimsOfLocked(r.c, entityKey(r.entity))&Send == 0 {
+			return errorResponse(401, "amqp:unauthorized-access", denialText(Send, r.entity))
 		}
-		t := s.target(r.entity)
+		t := s.targetAtLocked(r.entity)
 		if t == nil {
-			return failed(404, "amqp:not-found", "The messaging entity '"+r.entity+"' could not be found.")
+			return errorResponse(404, "amqp:not-found", "The messaging entity '"+r.entity+"' could not be found.")
 		}
 		if r.operation == "com.microsoft:schedule-message" {
-			return s.schedule(r, t, now)
+			return s.scheduleLocked(r, t, now)
 		}
 		return cancelScheduled(r, t)
 	}
-	if s.claimsOfLocked(r.c, key(r.entity))&Listen == 0 {
-		return failed(401, "amqp:unauthorized-access", denial(Listen, r.entity))
+	if s.claimsOfLocked(r.c, entityKey(r.entity))&Listen == 0 {
+		return errorResponse(401, "amqp:unauthorized-access", denialText(Listen, r.entity))
 	}
-	q := s.queues[key(r.entity)]
+	q := s.queues[entityKey(r.entity)]
 	if q == nil {
-		return failed(404, "amqp:not-found", "The messaging entity '"+r.entity+"' could not be found.")
+		return errorResponse(404, "amqp:not-found", "The messaging entity '"+r.entity+"' could not be found.")
 	}
 	q.accessed = now
 	switch r.operation {
@@ -52,20 +52,20 @@ func (s *Server) manage(r *request, now time.Time) answer {
 	case "com.microsoft:add-rule", "com.microsoft:remove-rule", "com.microsoft:enumerate-rules":
 		return q.ruleRequest(r, now)
 	}
-	return failed(501, "amqp:not-implemented", "The operation '"+r.operation+"' is not supported.")
+	return errorResponse(501, "amqp:not-implemented", "The operation '"+r.operation+"' is not supported.")
 }
 
-var gone410 = failed(410, condLockLost, lockLostText)
+var lockLostResponse = errorResponse(410, condLockLost, lockLostText)
 
-func notFoundResponse(format string, args ...any) answer {
-	return failed(404, "com.microsoft:message-not-found", fmt.Sprintf(format, args...))
+func notFoundResponse(format string, args ...any) mgmtResponse {
+	return errorResponse(404, "com.microsoft:message-not-found", fmt.Sprintf(format, args...))
 }
 
-// messages returns a response that carries ms, or has status 204 if ms is
+// messagesResponse returns a response that carries ms, or has status 204 if ms is
 // empty. If peeked is false, each locked message comes with its lock token.
-func messages(ms []*message, peeked bool) answer {
+func messagesResponse(ms []*message, peeked bool) mgmtResponse {
 	if len(ms) == 0 {
-		return answer{code: 204, text: "No content"}
+		return mgmtResponse{code: 204, text: "No content"}
 	}
 	var l amqp.List
 	for _, m := range ms {
@@ -75,7 +75,7 @@ func messages(ms []*message, peeked bool) answer {
 		}
 		l = append(l, e)
 	}
-	return answer{code: 200, text: "OK", body: amqp.Map{{Key: "messages", Value: l}}}
+	return mgmtResponse{code: 200, text: "OK", body: amqp.Map{{Key: "messages", Value: l}}}
 }
 
 // maxPeek limits the messages of a peek, which must fit in one response.
@@ -83,9 +83,9 @@ const maxPeek = 250
 
 // peek returns messages in any state, starting at a sequence number. It does
 // not lock them.
-func (q *queue) peek(r *request) answer {
-	from, _ := integer(r.get("from-sequence-number"))
-	n, _ := integer(r.get("message-count"))
+func (q *queue) peek(r *request) mgmtResponse {
+	from, _ := toInt64(r.get("from-sequence-number"))
+	n, _ := toInt64(r.get("message-count"))
 	sid, bySession := r.get("session-id").(string)
 	n = min(n, maxPeek)
 	var ms []*message
@@ -101,10 +101,10 @@ func (q *queue) peek(r *request) answer {
 	}
 	q.s.credits.Charge(max(len(ms), 1))
 	q.s.tracef("peeked %s: %d messages", q.path, len(ms))
-	return messages(ms, true)
+	return messagesResponse(ms, true)
 }
 
-func integer(v any) (int64, bool) {
+func toInt64(v any) (int64, bool) {
 	switch v := v.(type) {
 	case int32:
 		return int64(v), true
@@ -118,8 +118,8 @@ func integer(v any) (int64, bool) {
 	return 0, false
 }
 
-// items returns the items of an array or a list. Clients send either.
-func items(v any) []any {
+// listItems returns the items of an array or a list. Clients send either.
+func listItems(v any) []any {
 	switch v := v.(type) {
 	case amqp.Array:
 		return v.Items
@@ -133,7 +133,7 @@ func items(v any) []any {
 // unless every lock is valid (SB-F-14).
 func (q *queue) byTokens(v any, now time.Time) ([]*message, bool) {
 	var ms []*message
-	for _, t := range items(v) {
+	for _, t := range listItems(v) {
 		token, ok := t.(amqp.UUID)
 		m := q.tokens[token]
 		if !ok || m == nil || !m.lockedUntil.After(now) || slices.Contains(ms, m) {
@@ -144,27 +144,27 @@ func (q *queue) byTokens(v any, now time.Time) ([]*message, bool) {
 	return ms, len(ms) > 0
 }
 
-func (q *queue) renewLocks(r *request, now time.Time) answer {
+func (q *queue) renewLocks(r *request, now time.Time) mgmtResponse {
 	ms, ok := q.byTokens(r.get("lock-tokens"), now)
 	if !ok {
-		return gone410
+		return lockLostResponse
 	}
 	if q.sessionful() {
-		return failed(400, "amqp:not-allowed", "Lock renewal of messages is not possible in a session. Renew the session's lock.")
+		return errorResponse(400, "amqp:not-allowed", "Lock renewal of messages is not possible in a session. Renew the session's lock.")
 	}
 	var until []time.Time
 	for _, m := range ms {
 		until = append(until, q.renew(m, now))
 	}
-	return answer{code: 200, text: "OK", body: amqp.Map{{Key: "expirations", Value: until}}}
+	return mgmtResponse{code: 200, text: "OK", body: amqp.Map{{Key: "expirations", Value: until}}}
 }
 
 // updateDisposition settles by lock token. Clients use it if their link is
 // gone, or for messages received by sequence number.
-func (q *queue) updateDisposition(r *request, now time.Time) answer {
+func (q *queue) updateDisposition(r *request, now time.Time) mgmtResponse {
 	ms, ok := q.byTokens(r.get("lock-tokens"), now)
 	if !ok {
-		return gone410
+		return lockLostResponse
 	}
 	st := settlement{reason: r.text("deadletter-reason"), description: r.text("deadletter-description")}
 	switch r.text("disposition-status") {
@@ -177,7 +177,7 @@ func (q *queue) updateDisposition(r *request, now time.Time) answer {
 	case "defered":
 		st.verb = deferral
 	default:
-		return failed(400, "com.microsoft:argument-error", "The disposition status '"+r.text("disposition-status")+"' is not known.")
+		return errorResponse(400, "com.microsoft:argument-error", "The disposition status '"+r.text("disposition-status")+"' is not known.")
 	}
 	change, _ := r.get("properties-to-modify").(amqp.Map)
 	for _, e := range change {
@@ -187,20 +187,20 @@ func (q *queue) updateDisposition(r *request, now time.Time) answer {
 	}
 	for _, m := range ms {
 		if e := q.settle(m.token, st, now); e.Condition != "" {
-			return failed(410, e.Condition, e.Description)
+			return errorResponse(410, e.Condition, e.Description)
 		}
 	}
-	q.pump(now)
-	return answer{code: 200, text: "OK"}
+	q.deliverReady(now)
+	return mgmtResponse{code: 200, text: "OK"}
 }
 
 // receiveByNumber delivers deferred messages (SB-F-22). If any of them is
 // missing, it delivers none.
-func (q *queue) receiveByNumber(r *request, now time.Time) answer {
+func (q *queue) receiveByNumber(r *request, now time.Time) mgmtResponse {
 	sid, bySession := r.get("session-id").(string)
 	var ms []*message
-	for _, v := range items(r.get("sequence-numbers")) {
-		n, _ := integer(v)
+	for _, v := range listItems(r.get("sequence-numbers")) {
+		n, _ := toInt64(v)
 		m := q.held[n]
 		if m == nil || m.state != deferred || bySession && m.sid != sid || slices.Contains(ms, m) {
 			return notFoundResponse("Failed to lock one or more specified messages. The message with sequence number %d does not exist, or is not deferred.", n)
@@ -209,13 +209,13 @@ func (q *queue) receiveByNumber(r *request, now time.Time) answer {
 	}
 	var ss *session
 	if q.sessionful() {
-		l := q.holder(r)
+		l := q.sessionHolder(r)
 		if l == nil {
-			return failed(410, sessionLost.Condition, sessionLostText)
+			return errorResponse(410, sessionLost.Condition, sessionLostText)
 		}
 		ss = l.session
 	}
-	keep, _ := integer(r.get("receiver-settle-mode"))
+	keep, _ := toInt64(r.get("receiver-settle-mode"))
 	for _, m := range ms {
 		delete(q.held, m.seq)
 		if keep != 0 {
@@ -224,7 +224,7 @@ func (q *queue) receiveByNumber(r *request, now time.Time) answer {
 		}
 	}
 	q.s.credits.Charge(len(ms))
-	a := messages(ms, false)
+	a := messagesResponse(ms, false)
 	if keep == 0 { // receive and delete
 		for _, m := range ms {
 			q.remove(m)
@@ -240,42 +240,42 @@ func (q *queue) receiveByNumber(r *request, now time.Time) answer {
 	return a
 }
 
-// schedule stores messages for later (SB-F-07, SB-F-28).
-func (s *Server) schedule(r *request, t target, now time.Time) answer {
+// scheduleLocked stores messages for later (SB-F-07, SB-F-28).
+func (s *Server) scheduleLocked(r *request, t target, now time.Time) mgmtResponse {
 	var ms []message
-	for _, v := range items(r.get("messages")) {
+	for _, v := range listItems(r.get("messages")) {
 		e, _ := v.(amqp.Map)
 		b, _ := e.Get("message").([]byte)
 		read, refused := readMessages(b, 0)
 		if refused.Condition != "" {
-			return failed(400, refused.Condition, refused.Description)
+			return errorResponse(400, refused.Condition, refused.Description)
 		}
 		if len(b) > t.maxSize() {
-			return failed(400, "amqp:link:message-size-exceeded", "The message is too large.")
+			return errorResponse(400, "amqp:link:message-size-exceeded", "The message is too large.")
 		}
 		ms = append(ms, read...)
 	}
 	s.credits.Charge(sendCreditsLocked(t, len(ms)))
 	if e := t.accept(ms, now); e.Condition != "" {
-		return failed(400, e.Condition, e.Description)
+		return errorResponse(400, e.Condition, e.Description)
 	}
 	numbers := make([]int64, len(ms))
 	for i := range ms {
 		numbers[i] = ms[i].seq
 	}
-	return answer{code: 200, text: "OK", body: amqp.Map{{Key: "sequence-numbers", Value: numbers}}}
+	return mgmtResponse{code: 200, text: "OK", body: amqp.Map{{Key: "sequence-numbers", Value: numbers}}}
 }
 
 // cancelScheduled removes scheduled messages. If any of them is missing, it
 // removes none (SB-F-07).
-func cancelScheduled(r *request, t target) answer {
+func cancelScheduled(r *request, t target) mgmtResponse {
 	q, ok := t.(*queue)
 	if !ok {
 		q = t.(*topic).waiting
 	}
 	var ms []*message
-	for _, v := range items(r.get("sequence-numbers")) {
-		n, _ := integer(v)
+	for _, v := range listItems(r.get("sequence-numbers")) {
+		n, _ := toInt64(v)
 		m := q.held[n]
 		if m == nil || m.state != scheduled {
 			return notFoundResponse("The scheduled message with sequence number %d could not be found.", n)
@@ -287,12 +287,12 @@ func cancelScheduled(r *request, t target) answer {
 			q.remove(m)
 		}
 	}
-	return answer{code: 200, text: "OK"}
+	return mgmtResponse{code: 200, text: "OK"}
 }
 
-// holder returns the link on the request's connection that holds the request's
-// session, or nil if the session lock is lost.
-func (q *queue) holder(r *request) *link {
+// sessionHolder returns the link on the request's connection that holds the
+// request's session, or nil if the session lock is lost.
+func (q *queue) sessionHolder(r *request) *link {
 	name, _ := r.props.Get("associated-link-name").(string)
 	ss := q.sessions[r.text("session-id")]
 	if r.get("session-id") == nil { // find the session by the link's name
@@ -310,44 +310,44 @@ func (q *queue) holder(r *request) *link {
 }
 
 // sessionRequest handles the operations that require the session lock.
-func (q *queue) sessionRequest(r *request, now time.Time) answer {
-	l := q.holder(r)
+func (q *queue) sessionRequest(r *request, now time.Time) mgmtResponse {
+	l := q.sessionHolder(r)
 	if l == nil || !l.session.until.After(now) {
-		return failed(410, sessionLost.Condition, sessionLostText)
+		return errorResponse(410, sessionLost.Condition, sessionLostText)
 	}
 	ss := l.session
 	switch r.operation {
 	case "com.microsoft:renew-session-lock":
 		ss.renew(now)
-		return answer{code: 200, text: "OK", body: amqp.Map{{Key: "expiration", Value: ss.until}}}
+		return mgmtResponse{code: 200, text: "OK", body: amqp.Map{{Key: "expiration", Value: ss.until}}}
 	case "com.microsoft:get-session-state":
 		var state any
 		if ss.state != nil {
 			state = ss.state
 		}
-		return answer{code: 200, text: "OK", body: amqp.Map{{Key: "session-state", Value: state}}}
+		return mgmtResponse{code: 200, text: "OK", body: amqp.Map{{Key: "session-state", Value: state}}}
 	}
 	state, _ := r.get("session-state").([]byte)
 	if len(state) > q.maxSize() {
-		return failed(400, "com.microsoft:argument-error", "The session state is too large.") // SB-F-25
+		return errorResponse(400, "com.microsoft:argument-error", "The session state is too large.") // SB-F-25
 	}
 	// A null or empty state clears the state.
 	if ss.state = nil; len(state) > 0 {
 		ss.state = bytes.Clone(state)
 	}
 	ss.stateSet = now
-	return answer{code: 200, text: "OK"}
+	return mgmtResponse{code: 200, text: "OK"}
 }
 
 // listSessions lists the sessions whose state was set after the request's
 // last-updated-time. If that time is in the year 9999 or later, it lists all
 // sessions that have messages or a state. Clients send the year 10000 for that.
-func (q *queue) listSessions(r *request) answer {
+func (q *queue) listSessions(r *request) mgmtResponse {
 	since, _ := r.get("last-updated-time").(time.Time)
-	skip, _ := integer(r.get("skip"))
-	top, _ := integer(r.get("top"))
+	skip, _ := toInt64(r.get("skip"))
+	top, _ := toInt64(r.get("top"))
 	if !q.p.RequiresSession {
-		return failed(400, "amqp:not-allowed", "The entity does not require sessions.")
+		return errorResponse(400, "amqp:not-allowed", "The entity does not require sessions.")
 	}
 	var ids []string
 	for id, ss := range q.sessions {
@@ -360,7 +360,7 @@ func (q *queue) listSessions(r *request) answer {
 	ids = ids[skip:]
 	ids = ids[:min(max(top, 0), int64(len(ids)))]
 	if len(ids) == 0 {
-		return answer{code: 204, text: "No content"}
+		return mgmtResponse{code: 204, text: "No content"}
 	}
-	return answer{code: 200, text: "OK", body: amqp.Map{{Key: "skip", Value: int32(skip) + int32(len(ids))}, {Key: "sessions-ids", Value: ids}}}
+	return mgmtResponse{code: 200, text: "OK", body: amqp.Map{{Key: "skip", Value: int32(skip) + int32(len(ids))}, {Key: "sessions-ids", Value: ids}}}
 }

@@ -163,9 +163,9 @@ func (m *message) size() int {
 	return len(m.annotations.raw) + len(m.properties) + len(m.application) + len(m.body)
 }
 
-// expire sets the expiry time from the lower of the message's and the entity's
+// setExpiry sets the expiry time from the lower of the message's and the entity's
 // time to live (SB-F-41).
-func (m *message) expire(limit time.Duration) {
+func (m *message) setExpiry(limit time.Duration) {
 	ttl := time.Duration(math.MaxInt64)
 	if m.header.HasTTL && m.header.TTL != math.MaxUint32 {
 		ttl = time.Duration(m.header.TTL) * time.Millisecond
@@ -253,13 +253,13 @@ func (m *message) setProperties(props []property) {
 		if !ok {
 			break
 		}
-		if key != nil && !named(props, key) {
+		if key != nil && !hasProperty(props, key) {
 			w.Text(string(key))
 			w.B = append(w.B, value...)
 		}
 	}
 	for i, p := range props {
-		if p.value != nil && !named(props[i+1:], []byte(p.key)) {
+		if p.value != nil && !hasProperty(props[i+1:], []byte(p.key)) {
 			w.Text(p.key)
 			w.B = append(w.B, p.value...)
 		}
@@ -273,11 +273,11 @@ type property struct {
 	value amqp.Raw
 }
 
-func text(key, value string) property {
+func stringProperty(key, value string) property {
 	return property{key, amqp.AppendString(nil, value)}
 }
 
-func named(props []property, key []byte) bool {
+func hasProperty(props []property, key []byte) bool {
 	for _, p := range props {
 		if p.key == string(key) {
 			return true

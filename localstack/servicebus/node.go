@@ -16,10 +16,10 @@ type mgmtNode struct {
 	entity string // the entity's path; "" for $cbs
 }
 
-// node returns the $cbs or $management node at an address, or nil if the
+// nodeAtLocked returns the $cbs or $management node at an address, or nil if the
 // address names neither.
-func (s *Server) node(address string) *mgmtNode {
-	k := key(address)
+func (s *Server) nodeAtLocked(address string) *mgmtNode {
+	k := entityKey(address)
 	if k == "$cbs" {
 		return &mgmtNode{cbs: true}
 	}
@@ -36,9 +36,9 @@ func (s *Server) node(address string) *mgmtNode {
 	return nil
 }
 
-// hasNode reports whether the connection already has another link to $cbs in
-// the same direction as l.
-func (c *conn) hasNode(l *link) bool {
+// hasOtherCBSLinkLocked reports whether the connection already has another link
+// to $cbs in the same direction as l.
+func (c *conn) hasOtherCBSLinkLocked(l *link) bool {
 	for _, ch := range c.channels {
 		for _, o := range ch.links {
 			if o != l && o.node != nil && o.node.cbs && o.receives == l.receives {
@@ -73,17 +73,17 @@ func (r *request) text(key string) string {
 	return s
 }
 
-// answer is the response of a $cbs or $management node.
-type answer struct {
+// mgmtResponse is the response of a $cbs or $management node.
+type mgmtResponse struct {
 	code      int32
 	text      string
 	condition amqp.Symbol
 	body      any
 }
 
-// failed returns an error response.
-func failed(code int32, condition amqp.Symbol, text string) answer {
-	return answer{code: code, condition: condition, text: text}
+// errorResponse returns an error response.
+func errorResponse(code int32, condition amqp.Symbol, text string) mgmtResponse {
+	return mgmtResponse{code: code, condition: condition, text: text}
 }
 
 func readRequest(b []byte) (request, error) {
@@ -116,8 +116,8 @@ func readRequest(b []byte) (request, error) {
 	return r, err
 }
 
-// request handles a message that a client sends to a node.
-func (l *link) request(t amqp.Transfer, b []byte) {
+// handleRequest handles a message that a client sends to a node.
+func (l *link) handleRequest(t amqp.Transfer, b []byte) {
 	r, err := readRequest(b)
 	ch := l.ch
 	s := ch.c.s
@@ -136,11 +136,11 @@ func (l *link) request(t amqp.Transfer, b []byte) {
 	r.c, r.from, r.entity = ch.c, l, l.node.entity
 	if l.node.cbs {
 		name, _ := r.props.Get("name").(string)
-		r.entity = s.properName(entityOf(name))
+		r.entity = s.entityPathLocked(entityOf(name))
 	}
 	op := operationClass(r.operation)
 	apply := func(now time.Time, answer bool) bool {
-		a := s.perform(&r, l.node.cbs, now)
+		a := s.executeLocked(&r, l.node.cbs, now)
 		s.tracef("%s %s: %d %s", r.operation, r.entity, a.code, a.text)
 		if answer {
 			r.reply(a)
@@ -153,7 +153,7 @@ func (l *link) request(t amqp.Transfer, b []byte) {
 				code = busy
 			}
 			e := errorFor(code)
-			r.reply(failed(int32(code), e.Condition, e.Description))
+			r.reply(errorResponse(int32(code), e.Condition, e.Description))
 		})
 		return
 	}
@@ -172,8 +172,9 @@ func operationClass(name string) fault.Op {
 	return fault.Admin
 }
 
-// properName returns the path of the entity with key k, in its original case.
-func (s *Server) properName(k string) string {
+// entityPathLocked returns the path of the entity with key k, in its original
+// case.
+func (s *Server) entityPathLocked(k string) string {
 	if q := s.queues[k]; q != nil {
 		return q.path
 	}
@@ -183,37 +184,38 @@ func (s *Server) properName(k string) string {
 	return k
 }
 
-func (s *Server) perform(r *request, cbs bool, now time.Time) answer {
+func (s *Server) executeLocked(r *request, cbs bool, now time.Time) mgmtResponse {
 	if cbs {
-		return s.putToken(r)
+		return s.putTokenLocked(r)
 	}
-	return s.manage(r, now)
+	return s.manageLocked(r, now)
 }
 
-// putToken accepts a token that authorizes links to an entity. It responds with
-// 401 for an invalid token and 404 for a missing entity (SB-F-42).
-func (s *Server) putToken(r *request) answer {
+// putTokenLocked accepts a token that authorizes links to an entity. It
+// responds with 401 for an invalid token and 404 for a missing entity
+// (SB-F-42).
+func (s *Server) putTokenLocked(r *request) mgmtResponse {
 	if r.operation != "put-token" {
-		return failed(400, "amqp:not-implemented", "The operation '"+r.operation+"' is not supported by $cbs.")
+		return errorResponse(400, "amqp:not-implemented", "The operation '"+r.operation+"' is not supported by $cbs.")
 	}
 	audience, _ := r.props.Get("name").(string)
 	token, _ := r.body.(string)
 	claims, reason := s.checkToken(token, audience)
 	if claims == 0 {
-		return failed(401, "amqp:unauthorized-access", reason)
+		return errorResponse(401, "amqp:unauthorized-access", reason)
 	}
 	k := entityOf(audience)
 	if k != "" && s.queues[k] == nil && s.topics[k] == nil {
-		return failed(404, "amqp:not-found", "The messaging entity '"+r.entity+"' could not be found.")
+		return errorResponse(404, "amqp:not-found", "The messaging entity '"+r.entity+"' could not be found.")
 	}
 	r.c.claims[k] |= claims
 	r.c.watchTokenLocked(k, token)
-	return answer{code: 202, text: "Accepted"}
+	return mgmtResponse{code: 202, text: "Accepted"}
 }
 
 // reply sends the response to the request, on the link that responseLink
 // selects.
-func (r *request) reply(a answer) {
+func (r *request) reply(a mgmtResponse) {
 	l := r.responseLink()
 	if l == nil {
 		return

@@ -80,12 +80,12 @@ func (q *queue) add(m *message, now time.Time) {
 		m.state = scheduled
 		q.held[m.seq] = m
 		heap.Push(&q.scheduled, dueMessage{m.due, m})
-		q.dueTimer.arm(q.s, m.due, q.activate)
+		q.dueTimer.arm(q.s, m.due, q.activateScheduled)
 		return
 	}
 	m.enqueued, m.expires = now, time.Time{}
 	if q.parent == nil { // dead-lettered messages never expire (SB-F-20)
-		m.expire(q.p.TimeToLive)
+		m.setExpiry(q.p.TimeToLive)
 	}
 	q.expireLater(m)
 	q.makeReady(m)
@@ -94,7 +94,7 @@ func (q *queue) add(m *message, now time.Time) {
 func (q *queue) expireLater(m *message) {
 	if q.parent == nil && !m.expires.IsZero() {
 		heap.Push(&q.expiring, dueMessage{m.expires, m})
-		q.expireTimer.arm(q.s, m.expires, q.expire)
+		q.expireTimer.arm(q.s, m.expires, q.expireMessages)
 	}
 }
 
@@ -132,7 +132,7 @@ func (q *queue) lock(m *message, ss *session, now time.Time) {
 		q.ready.remove(m)
 	}
 	m.state = locked
-	m.token = q.s.newToken()
+	m.token = q.s.newLockTokenLocked()
 	q.tokens[m.token] = m
 	if ss != nil { // a message in a session is locked for as long as its session is (SB-F-23)
 		m.lockedUntil = ss.until
@@ -176,7 +176,7 @@ func (q *queue) expireLocks(now time.Time) {
 	if m := q.locked.head; m != nil {
 		q.lockTimer.arm(q.s, m.lockedUntil, q.expireLocks)
 	}
-	q.pump(now)
+	q.deliverReady(now)
 }
 
 // releaseMessage unlocks m for redelivery. If counts is true, it records a failed
@@ -214,22 +214,22 @@ func (q *queue) deadLetter(m *message, reason, description string, more []proper
 	m.source = q.path
 	props := more
 	if reason != "" {
-		props = append(props, text("DeadLetterReason", reason))
+		props = append(props, stringProperty("DeadLetterReason", reason))
 	}
 	if description != "" {
-		props = append(props, text("DeadLetterErrorDescription", description))
+		props = append(props, stringProperty("DeadLetterErrorDescription", description))
 	}
 	m.setProperties(props)
-	if q.p.ForwardDeadLettersTo != "" && q.s.forward(m, q.p.ForwardDeadLettersTo, q, now) {
+	if q.p.ForwardDeadLettersTo != "" && q.s.forwardLocked(m, q.p.ForwardDeadLettersTo, q, now) {
 		return
 	}
 	q.dead.add(m, now)
-	q.dead.pump(now)
+	q.dead.deliverReady(now)
 }
 
-// activate enqueues the scheduled messages that are due. They get new sequence
-// numbers (SB-F-28).
-func (q *queue) activate(now time.Time) {
+// activateScheduled enqueues the scheduled messages that are due. They get new
+// sequence numbers (SB-F-28).
+func (q *queue) activateScheduled(now time.Time) {
 	for len(q.scheduled) > 0 && !q.scheduled[0].at.After(now) {
 		m := heap.Pop(&q.scheduled).(dueMessage).m
 		if m.state != scheduled {
@@ -240,15 +240,15 @@ func (q *queue) activate(now time.Time) {
 		q.publish(m, now)
 	}
 	if len(q.scheduled) > 0 {
-		q.dueTimer.arm(q.s, q.scheduled[0].at, q.activate)
+		q.dueTimer.arm(q.s, q.scheduled[0].at, q.activateScheduled)
 	}
-	q.pump(now)
+	q.deliverReady(now)
 }
 
-// expire removes the messages whose time to live has passed. A locked message
-// stays until its lock ends, and a deferred one until it is requested
+// expireMessages removes the messages whose time to live has passed. A locked
+// message stays until its lock ends, and a deferred one until it is requested
 // (SB-F-22).
-func (q *queue) expire(now time.Time) {
+func (q *queue) expireMessages(now time.Time) {
 	for len(q.expiring) > 0 && !q.expiring[0].at.After(now) {
 		m := heap.Pop(&q.expiring).(dueMessage).m
 		if m.state == ready && m.nodes[inAll].in == &q.all && !m.expires.After(now) {
@@ -256,7 +256,7 @@ func (q *queue) expire(now time.Time) {
 		}
 	}
 	if len(q.expiring) > 0 {
-		q.expireTimer.arm(q.s, q.expiring[0].at, q.expire)
+		q.expireTimer.arm(q.s, q.expiring[0].at, q.expireMessages)
 	}
 }
 

@@ -45,9 +45,9 @@ func costsCredits(operation string) bool {
 	return false
 }
 
-// mayDeliverLocked reports whether the quota allows another delivery. If not,
+// quotaAllowsDelivery reports whether the quota allows another delivery. If not,
 // it arranges for deliveries to resume in the next second.
-func (q *queue) mayDeliverLocked() bool {
+func (q *queue) quotaAllowsDelivery() bool {
 	if q.s.credits.Take(0) {
 		return true
 	}
@@ -57,7 +57,7 @@ func (q *queue) mayDeliverLocked() bool {
 				q.woken = append(q.woken, l.session)
 			}
 		}
-		q.pump(now)
+		q.deliverReady(now)
 	})
 	return false
 }

@@ -90,8 +90,8 @@ func (f *sqlFilter) match(v *view) (bool, error) { return f.filter.Match(v) }
 // sameValue reports whether two property values are equal. It ignores the width
 // of integers.
 func sameValue(a, b any) bool {
-	if x, ok := integer(a); ok {
-		y, ok := integer(b)
+	if x, ok := toInt64(a); ok {
+		y, ok := toInt64(b)
 		return ok && x == y
 	}
 	switch x := a.(type) {

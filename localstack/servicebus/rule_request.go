@@ -20,9 +20,9 @@ const (
 
 // ruleRequest adds, removes or lists rules through $management, which clients
 // can use without the Manage claim.
-func (q *queue) ruleRequest(r *request, now time.Time) answer {
+func (q *queue) ruleRequest(r *request, now time.Time) mgmtResponse {
 	if q.topic == nil {
-		return failed(400, "amqp:not-allowed", "The entity is not a subscription.")
+		return errorResponse(400, "amqp:not-allowed", "The entity is not a subscription.")
 	}
 	switch r.operation {
 	case "com.microsoft:add-rule":
@@ -31,32 +31,32 @@ func (q *queue) ruleRequest(r *request, now time.Time) answer {
 		if err == nil {
 			err = q.addRule(made)
 		}
-		return ruleAnswer(err)
+		return ruleResponse(err)
 	case "com.microsoft:remove-rule":
-		return ruleAnswer(q.removeRule(r.text("rule-name")))
+		return ruleResponse(q.removeRule(r.text("rule-name")))
 	}
-	skip, _ := integer(r.get("skip"))
-	top, _ := integer(r.get("top"))
+	skip, _ := toInt64(r.get("skip"))
+	top, _ := toInt64(r.get("top"))
 	var list amqp.List
 	for i := max(skip, 0); i < int64(len(q.rules)) && int64(len(list)) < top; i++ {
 		list = append(list, amqp.Map{{Key: "rule-description", Value: wireRule(q.rules[i])}})
 	}
 	if len(list) == 0 {
-		return answer{code: 204, text: "No content"}
+		return mgmtResponse{code: 204, text: "No content"}
 	}
-	return answer{code: 200, text: "OK", body: amqp.Map{{Key: "rules", Value: list}}}
+	return mgmtResponse{code: 200, text: "OK", body: amqp.Map{{Key: "rules", Value: list}}}
 }
 
-func ruleAnswer(err error) answer {
+func ruleResponse(err error) mgmtResponse {
 	switch {
 	case err == nil:
-		return answer{code: 200, text: "OK"}
+		return mgmtResponse{code: 200, text: "OK"}
 	case errors.Is(err, ErrNotFound):
-		return failed(404, "amqp:not-found", err.Error())
+		return errorResponse(404, "amqp:not-found", err.Error())
 	case errors.Is(err, ErrExists):
-		return failed(409, "com.microsoft:entity-already-exists", err.Error())
+		return errorResponse(409, "com.microsoft:entity-already-exists", err.Error())
 	}
-	return failed(400, "com.microsoft:argument-error", err.Error())
+	return errorResponse(400, "com.microsoft:argument-error", err.Error())
 }
 
 func readRule(name string, d amqp.Map) (*rule, error) {

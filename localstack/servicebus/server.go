@@ -106,16 +106,16 @@ func (s *Server) Restart(kill bool) {
 		if kill {
 			c.cut()
 		} else {
-			b, at := c.begin(amqp.FrameAMQP, 0)
-			c.send(amqp.AppendClosing(b, amqp.CodeClose, 0, amqp.Error{Condition: "amqp:connection:forced",
+			b, at := c.beginFrame(amqp.FrameAMQP, 0)
+			c.sendFrame(amqp.AppendClosing(b, amqp.CodeClose, 0, amqp.Error{Condition: "amqp:connection:forced",
 				Description: "The service is restarting."}), at)
-			c.finish()
+			c.closeAfterFlush()
 		}
 	}
 	for c := range s.conns { // stop deliveries first, so that the released messages don't go to these connections
 		for _, ch := range c.channels {
 			for _, l := range ch.links {
-				l.leave()
+				l.stopDeliveries()
 			}
 		}
 	}
@@ -123,7 +123,7 @@ func (s *Server) Restart(kill bool) {
 		q.dropLocks(now)
 	}
 	for c := range s.conns {
-		c.end(now)
+		c.endLocked(now)
 	}
 	s.http.cut()
 }
@@ -164,17 +164,17 @@ func (s *Server) Close(ctx context.Context) error {
 	}
 }
 
-// traced reports whether tracing is enabled.
-func (s *Server) traced() bool { return s.trace != nil && (s.listens == nil || s.listens()) }
+// tracing reports whether tracing is enabled.
+func (s *Server) tracing() bool { return s.trace != nil && (s.listens == nil || s.listens()) }
 
 func (s *Server) tracef(format string, args ...any) {
-	if s.traced() {
+	if s.tracing() {
 		s.trace(fmt.Sprintf(format, args...))
 	}
 }
 
-// newToken returns a random lock token.
-func (s *Server) newToken() amqp.UUID {
+// newLockTokenLocked returns a random lock token.
+func (s *Server) newLockTokenLocked() amqp.UUID {
 	var u amqp.UUID
 	for i := 0; i < len(u); i += 8 {
 		n := s.random.Uint64()
@@ -185,19 +185,19 @@ func (s *Server) newToken() amqp.UUID {
 	return u
 }
 
-// sizeOf returns an entity's message size limit in bytes.
-func (s *Server) sizeOf(p *QueueProperties) int {
+// maxSizeOf returns an entity's message size limit in bytes.
+func (s *Server) maxSizeOf(p *QueueProperties) int {
 	if p.MaxMessageSize > 0 {
 		return p.MaxMessageSize
 	}
 	return s.maxSize
 }
 
-// target returns the queue or topic at an address. It returns nil if the entity
-// doesn't exist, or is a subscription or sub-queue, to which clients can't
-// send.
-func (s *Server) target(address string) target {
-	k := key(address)
+// targetAtLocked returns the queue or topic at an address. It returns nil if
+// the entity doesn't exist, or is a subscription or sub-queue, to which clients
+// can't send.
+func (s *Server) targetAtLocked(address string) target {
+	k := entityKey(address)
 	if t := s.topics[k]; t != nil {
 		return t
 	}

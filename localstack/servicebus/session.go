@@ -53,7 +53,7 @@ func (q *queue) offer(ss *session) {
 // messages to receivers that hold a session.
 func (q *queue) grantSessions(now time.Time) {
 	for len(q.waiters) > 0 {
-		ss := q.freeSession()
+		ss := q.takeFreeSession()
 		if ss == nil {
 			break
 		}
@@ -64,13 +64,13 @@ func (q *queue) grantSessions(now time.Time) {
 	woken := q.woken
 	q.woken = nil
 	for _, ss := range woken {
-		ss.pump(now)
+		ss.deliverReady(now)
 	}
 }
 
-// freeSession removes and returns the longest-waiting session that has ready
+// takeFreeSession removes and returns the longest-waiting session that has ready
 // messages and no holder. It returns nil if there is none.
-func (q *queue) freeSession() *session {
+func (q *queue) takeFreeSession() *session {
 	for len(q.offered) > 0 {
 		ss := q.offered[0]
 		q.offered[0] = nil
@@ -105,7 +105,7 @@ func (l *link) acceptSession(now time.Time) {
 		ss.grant(l, now)
 		return
 	}
-	if ss := q.freeSession(); ss != nil {
+	if ss := q.takeFreeSession(); ss != nil {
 		ss.grant(l, now)
 		return
 	}
@@ -137,16 +137,16 @@ func (l *link) stopWaiting() {
 	}
 }
 
-// ticks converts a time to .NET ticks, which are units of 100 ns since the year
-// 1.
-func ticks(t time.Time) int64 { return t.UnixMilli()*10000 + 621355968000000000 }
+// dotNetTicks converts a time to .NET ticks, which are units of 100 ns since
+// the year 1.
+func dotNetTicks(t time.Time) int64 { return t.UnixMilli()*10000 + 621355968000000000 }
 
 // grant gives the session to l and opens its link.
 func (ss *session) grant(l *link, now time.Time) {
 	ss.holder, l.session = l, ss
 	ss.renew(now)
 	l.attach.GrantSession(ss.id)
-	l.accept(amqp.Map{{Key: amqp.Symbol("com.microsoft:locked-until-utc"), Value: ticks(ss.until)}})
+	l.accept(amqp.Map{{Key: amqp.Symbol("com.microsoft:locked-until-utc"), Value: dotNetTicks(ss.until)}})
 }
 
 // renew restarts the lock on the session and its delivered messages for the
@@ -189,7 +189,7 @@ func (ss *session) release(counts bool, now time.Time) {
 	}
 	ss.q.offer(ss)
 	ss.deleteIfEmpty()
-	ss.q.pump(now)
+	ss.q.deliverReady(now)
 }
 
 // deleteIfEmpty deletes a session that has no holder, messages or state.
@@ -199,10 +199,10 @@ func (ss *session) deleteIfEmpty() {
 	}
 }
 
-// pump delivers messages to the session's holder while it has credit.
-func (ss *session) pump(now time.Time) {
+// deliverReady delivers messages to the session's holder while it has credit.
+func (ss *session) deliverReady(now time.Time) {
 	l := ss.holder
-	for l != nil && ss.holder == l && !l.gone && !l.stalled && l.credit > 0 && ss.ready.head != nil && l.ch.ready() && ss.q.mayDeliverLocked() {
+	for l != nil && ss.holder == l && !l.gone && !l.stalled && l.credit > 0 && ss.ready.head != nil && l.ch.canSend() && ss.q.quotaAllowsDelivery() {
 		l.deliver(ss.ready.head, now)
 	}
 }

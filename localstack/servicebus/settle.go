@@ -32,9 +32,9 @@ const (
 	deadletter      // move to the dead-letter sub-queue
 )
 
-// disposition handles a disposition frame, with which the client settles
+// handleDisposition handles a disposition frame, with which the client settles
 // deliveries.
-func (ch *channel) disposition(fields *amqp.Fields) error {
+func (ch *channel) handleDisposition(fields *amqp.Fields) error {
 	d, err := amqp.ReadDisposition(fields)
 	if err != nil {
 		return err
@@ -57,7 +57,7 @@ func (ch *channel) disposition(fields *amqp.Fields) error {
 		ch.settleEach(first, n, st.verb, true, func(delivery) amqp.Error { return noTransactions })
 		return nil
 	}
-	if inj := s.matchDispositionFault(ch, first, n, st); inj != nil {
+	if inj := s.matchDispositionFaultLocked(ch, first, n, st); inj != nil {
 		s.injectFaultLocked(inj, ch.c, func(now time.Time, answer bool) bool {
 			return ch.settle(first, n, st, answer && !d.Settled, now)
 		}, func(code int) {
@@ -69,12 +69,12 @@ func (ch *channel) disposition(fields *amqp.Fields) error {
 	return nil
 }
 
-// matchDispositionFault returns the fault to inject into a disposition, or nil.
-// A release belongs to no operation class, so only a fault with the API
+// matchDispositionFaultLocked returns the fault to inject into a disposition,
+// or nil. A release belongs to no operation class, so only a fault with the API
 // "disposition" matches it. The SDK sends releases automatically for messages
 // that the application never saw (SB-F-53), so losing their responses would not
 // test settles (SB-F-162).
-func (s *Server) matchDispositionFault(ch *channel, first uint32, n int, st settlement) *fault.Injection {
+func (s *Server) matchDispositionFaultLocked(ch *channel, first uint32, n int, st settlement) *fault.Injection {
 	if s.faults.Armed() == nil {
 		return nil
 	}
@@ -84,7 +84,7 @@ func (s *Server) matchDispositionFault(ch *channel, first uint32, n int, st sett
 	}
 	for i := range n {
 		if d := ch.out.get(first + uint32(i)); d.l != nil {
-			inj, _ := s.faults.StrikeBatch(ops, "disposition", matches(d.l.q.path), n)
+			inj, _ := s.faults.StrikeBatch(ops, "disposition", pathMatcher(d.l.q.path), n)
 			return inj
 		}
 	}
@@ -143,12 +143,12 @@ func (ch *channel) settleEach(first uint32, n int, v verb, answer bool, do func(
 			ss.expire(ch.c.s.clock.Now()) // releases the session if its lock has ended
 		}
 		if last != nil && last != d.l.q {
-			last.pump(last.s.clock.Now())
+			last.deliverReady(last.s.clock.Now())
 		}
 		last = d.l.q
 	}
 	if last != nil {
-		last.pump(last.s.clock.Now())
+		last.deliverReady(last.s.clock.Now())
 	}
 	return all
 }
@@ -163,7 +163,7 @@ func (q *queue) settle(token amqp.UUID, st settlement, now time.Time) amqp.Error
 		}
 		return lockLost
 	}
-	if q.s.traced() {
+	if q.s.tracing() {
 		q.s.tracef("settle %s: %d %s", q.path, m.seq, st.verb)
 	}
 	ss := m.session

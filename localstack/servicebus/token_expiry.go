@@ -33,7 +33,7 @@ func (c *conn) detachDeniedLocked(missing func(*link) Claims) {
 			if l.timeout != nil { // the link waits for a session, so its attach has no response yet
 				end = l.refuse
 			}
-			end(amqp.Error{Condition: "amqp:unauthorized-access", Description: denial(need, l.path())})
+			end(amqp.Error{Condition: "amqp:unauthorized-access", Description: denialText(need, l.path())})
 		}
 	}
 }

@@ -24,7 +24,7 @@ type topic struct {
 // name implements target.
 func (t *topic) name() string       { return t.path }
 func (t *topic) sendDisabled() bool { return t.p.SendDisabled }
-func (t *topic) maxSize() int       { return t.s.sizeOf(t.p) }
+func (t *topic) maxSize() int       { return t.s.maxSizeOf(t.p) }
 
 // accept implements target. Duplicates are detected on the topic (SB-F-01),
 // regardless of which subscriptions received the first message.
@@ -48,7 +48,7 @@ func (t *topic) route(m *message, now time.Time) {
 			c := m.copy()
 			if err == nil && r.action != nil {
 				if err = r.action.apply(c); err == nil {
-					c.setProperties([]property{text("RuleName", r.name)})
+					c.setProperties([]property{stringProperty("RuleName", r.name)})
 				}
 			} else {
 				plain = true
@@ -83,12 +83,12 @@ func (q *queue) refuseCopy(m *message, reason, description string, now time.Time
 	q.deadLetter(c, reason, description, nil, now)
 }
 
-// forward sends a copy of m to the entity at address, on behalf of the queue
-// from (SB-F-19). If that entity doesn't exist, it returns false and the caller
-// keeps m. If m has made too many hops or is refused, the copy goes to from's
-// transfer dead-letter sub-queue.
-func (s *Server) forward(m *message, address string, from *queue, now time.Time) bool {
-	t := s.target(address)
+// forwardLocked sends a copy of m to the entity at address, on behalf of the
+// queue from (SB-F-19). If that entity doesn't exist, it returns false and the
+// caller keeps m. If m has made too many hops or is refused, the copy goes to
+// from's transfer dead-letter sub-queue.
+func (s *Server) forwardLocked(m *message, address string, from *queue, now time.Time) bool {
+	t := s.targetAtLocked(address)
 	if t == nil {
 		return false
 	}
@@ -98,27 +98,27 @@ func (s *Server) forward(m *message, address string, from *queue, now time.Time)
 	}
 	if c.hops++; c.hops > MaxHops {
 		c.source = from.path
-		c.setProperties([]property{text("DeadLetterReason", "MaxTransferHopCountExceeded"),
-			text("DeadLetterErrorDescription", "The maximum number of allowed hops when forwarding between entities was exceeded.")})
+		c.setProperties([]property{stringProperty("DeadLetterReason", "MaxTransferHopCountExceeded"),
+			stringProperty("DeadLetterErrorDescription", "The maximum number of allowed hops when forwarding between entities was exceeded.")})
 		from.transfer.add(c, now)
-		from.transfer.pump(now)
+		from.transfer.deliverReady(now)
 		return true
 	}
 	if e := t.accept([]message{*c}, now); e.Condition != "" {
 		c.source = from.path
-		c.setProperties([]property{text("DeadLetterReason", string(e.Condition)), text("DeadLetterErrorDescription", e.Description)})
+		c.setProperties([]property{stringProperty("DeadLetterReason", string(e.Condition)), stringProperty("DeadLetterErrorDescription", e.Description)})
 		from.transfer.add(c, now)
-		from.transfer.pump(now)
+		from.transfer.deliverReady(now)
 	}
 	return true
 }
 
 // sub returns the topic's subscription with that name, or nil.
 func (t *topic) sub(name string) *queue {
-	return t.s.queues[key(t.path)+"/subscriptions/"+strings.ToLower(name)]
+	return t.s.queues[entityKey(t.path)+"/subscriptions/"+strings.ToLower(name)]
 }
 
 func (t *topic) addSub(q *queue) {
 	t.subs = append(t.subs, q)
-	slices.SortFunc(t.subs, func(a, b *queue) int { return strings.Compare(key(a.path), key(b.path)) })
+	slices.SortFunc(t.subs, func(a, b *queue) int { return strings.Compare(entityKey(a.path), entityKey(b.path)) })
 }

@@ -19,19 +19,19 @@ type target interface {
 	accept(ms []message, now time.Time) amqp.Error
 }
 
-// transfer handles a transfer frame from the client.
-func (ch *channel) transfer(fields *amqp.Fields, payload []byte) error {
+// handleTransfer handles a transfer frame from the client.
+func (ch *channel) handleTransfer(fields *amqp.Fields, payload []byte) error {
 	t, err := amqp.ReadTransfer(fields)
 	if err != nil {
 		return err
 	}
-	l, whole, err := ch.collect(t, payload)
+	l, whole, err := ch.collectTransfer(t, payload)
 	if err != nil || whole == nil {
 		return err
 	}
 	t = l.first
 	if l.node != nil {
-		l.request(t, whole)
+		l.handleRequest(t, whole)
 		return nil
 	}
 	// Decode before taking the lock.
@@ -50,7 +50,7 @@ func (ch *channel) transfer(fields *amqp.Fields, payload []byte) error {
 		if e.Condition == "" {
 			e = l.target.accept(ms, now)
 		}
-		if s.traced() {
+		if s.tracing() {
 			s.tracef("send %s: %d messages %s", l.target.name(), len(ms), e.Condition)
 		}
 		if answer && !t.Settled && !l.gone {
@@ -58,7 +58,7 @@ func (ch *channel) transfer(fields *amqp.Fields, payload []byte) error {
 		}
 		return e.Condition == ""
 	}
-	if inj, _ := s.faults.StrikeBatch(fault.Publish.Ops(), "transfer", matches(l.target.name()), len(ms)); inj != nil {
+	if inj, _ := s.faults.StrikeBatch(fault.Publish.Ops(), "transfer", pathMatcher(l.target.name()), len(ms)); inj != nil {
 		s.injectFaultLocked(inj, ch.c, apply, func(code int) {
 			if !l.gone {
 				ch.sendDisposition(amqp.RoleReceiver, t.DeliveryID, amqp.Rejected(errorFor(code)))
@@ -79,10 +79,10 @@ func outcome(e amqp.Error) amqp.State {
 	return amqp.Rejected(e)
 }
 
-// collect counts a transfer against the session window and link credit. It
-// returns the link and a copy of the message once the message is complete, and
-// a nil message before that.
-func (ch *channel) collect(t amqp.Transfer, payload []byte) (*link, []byte, error) {
+// collectTransfer counts a transfer against the session window and link credit.
+// It returns the link and a copy of the message once the message is complete,
+// and a nil message before that.
+func (ch *channel) collectTransfer(t amqp.Transfer, payload []byte) (*link, []byte, error) {
 	s := ch.c.s
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -93,7 +93,7 @@ func (ch *channel) collect(t amqp.Transfer, payload []byte) (*link, []byte, erro
 	l := ch.links[t.Handle]
 	switch {
 	case l == nil: // the server has just detached the link
-		if ch.granted < window/2 {
+		if ch.granted < sessionWindow/2 {
 			ch.sendFlow()
 		}
 		return nil, nil, nil
@@ -120,7 +120,7 @@ func (ch *channel) collect(t amqp.Transfer, payload []byte) (*link, []byte, erro
 	}
 	l.partial = whole
 	if t.More && !t.Aborted {
-		if ch.granted < window/2 {
+		if ch.granted < sessionWindow/2 {
 			ch.sendFlow()
 		}
 		return l, nil, nil
@@ -128,7 +128,7 @@ func (ch *channel) collect(t amqp.Transfer, payload []byte) (*link, []byte, erro
 	l.partial = nil
 	l.count++
 	l.credit--
-	if l.credit < senderCredit/2 || ch.granted < window/2 {
+	if l.credit < senderCredit/2 || ch.granted < sessionWindow/2 {
 		l.topUp()
 	}
 	switch {
@@ -223,7 +223,7 @@ func (m *message) partitionKey() string {
 // name implements target.
 func (q *queue) name() string       { return q.path }
 func (q *queue) sendDisabled() bool { return q.p.SendDisabled }
-func (q *queue) maxSize() int       { return q.s.sizeOf(q.p) }
+func (q *queue) maxSize() int       { return q.s.maxSizeOf(q.p) }
 
 const noSessionText = "The SessionId was not set on a message, and it cannot be sent to the entity. " +
 	"Entities that have session support enabled can only receive messages that have the SessionId set to a valid value."
@@ -254,21 +254,21 @@ func (q *queue) accept(ms []message, now time.Time) amqp.Error {
 	}
 	q.accessed = now
 	for i := range ms {
-		if q.duplicate(&ms[i], now) {
+		if q.checkDuplicate(&ms[i], now) {
 			q.last++ // a duplicate uses up a sequence number, which the client sees only if it scheduled the message (SB-F-07)
 			ms[i].seq = q.last
 			continue
 		}
 		q.publish(&ms[i], now)
 	}
-	q.pump(now)
+	q.deliverReady(now)
 	return amqp.Error{}
 }
 
-// duplicate reports whether m must be dropped because its ID was seen within
+// checkDuplicate reports whether m must be dropped because its ID was seen within
 // the window. The sender is not informed (SB-F-04). A message without an ID is
 // never a duplicate.
-func (q *queue) duplicate(m *message, now time.Time) bool {
+func (q *queue) checkDuplicate(m *message, now time.Time) bool {
 	return q.p.DuplicateDetection && m.id != "" && q.history.seenOrRecord(dedupKey(m, q.p.Partitioned), now, q.p.Window)
 }
 
@@ -285,7 +285,7 @@ func (q *queue) publish(m *message, now time.Time) {
 	if q.p.ForwardTo != "" && !m.due.After(now) && q.parent == nil {
 		q.last++
 		m.seq = q.last
-		if q.s.forward(m, q.p.ForwardTo, q, now) {
+		if q.s.forwardLocked(m, q.p.ForwardTo, q, now) {
 			return
 		}
 	}

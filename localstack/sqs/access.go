@@ -35,24 +35,24 @@ func (c scope) partition() string {
 	return "aws"
 }
 
-// of returns the scope of the given account in c's region. If account is "", it
-// returns c.
-func (c scope) of(account string) scope { return scope{c.region, cmp.Or(account, c.account)} }
+// withAccount returns the scope of the given account in c's region. If account
+// is "", it returns c.
+func (c scope) withAccount(account string) scope { return scope{c.region, cmp.Or(account, c.account)} }
 
-func isAccount(s string) bool { return len(s) == 12 && digits(s) }
+func isAccount(s string) bool { return len(s) == 12 && allDigits(s) }
 
-// caller returns the region and account of a request, from the credential scope
-// in its Authorization header: KEY/DATE/REGION/SERVICE/aws4_request. It returns
-// an error if [RequireAccessKey] refuses the request.
-func (s *Server) caller(authorization string) (scope, *apiError) {
+// callerScope returns the region and account of a request, from the credential
+// scope in its Authorization header: KEY/DATE/REGION/SERVICE/aws4_request. It
+// returns an error if [RequireAccessKey] refuses the request.
+func (s *Server) callerScope(authorization string) (scope, *apiError) {
 	_, credential, signed := strings.Cut(authorization, "Credential=")
 	parts := append(strings.SplitN(credential, "/", 4), "", "")
 	c := scope{region: cmp.Or(s.region, parts[2], "us-east-1"), account: s.account}
 	switch key := parts[0]; {
 	case s.accessKey != "" && !signed:
-		return c, failure(http.StatusForbidden, coral+"MissingAuthenticationTokenException", "MissingAuthenticationToken", "Request is missing Authentication Token")
+		return c, newAPIError(http.StatusForbidden, commonShapePrefix+"MissingAuthenticationTokenException", "MissingAuthenticationToken", "Request is missing Authentication Token")
 	case s.accessKey != "" && key != s.accessKey:
-		return c, failure(http.StatusForbidden, coral+"UnrecognizedClientException", "InvalidClientTokenId", "The security token included in the request is invalid.")
+		return c, newAPIError(http.StatusForbidden, commonShapePrefix+"UnrecognizedClientException", "InvalidClientTokenId", "The security token included in the request is invalid.")
 	case isAccount(key):
 		c.account = key
 	}
@@ -70,22 +70,22 @@ func (s *Server) Restrict(actions ...string) {
 	s.allowed.Store(&actions)
 }
 
-// permit returns the error that AWS would send if [Server.Restrict] denies the
-// request, and nil otherwise.
-func (s *Server) permit(r *request) *apiError {
+// checkPermission returns the error that AWS would send if [Server.Restrict]
+// denies the request, and nil otherwise.
+func (s *Server) checkPermission(r *request) *apiError {
 	allowed := s.allowed.Load()
 	if allowed == nil || r.form.Get("Version") == stsVersion {
 		return nil
 	}
 	for _, action := range r.neededActions() {
 		switch {
-		case slices.ContainsFunc(*allowed, func(pattern string) bool { return matches(pattern, action) }):
+		case slices.ContainsFunc(*allowed, func(pattern string) bool { return matchesPattern(pattern, action) }):
 		case r.op == "GetQueueUrl": // SQS-F-710
 			err := noQueue()
 			err.msg = "The specified queue does not exist or you do not have access to it."
 			return err
 		default:
-			return failure(http.StatusForbidden, coral+"AccessDeniedException", "AccessDenied", "The caller is not authorized to perform: %s", action)
+			return newAPIError(http.StatusForbidden, commonShapePrefix+"AccessDeniedException", "AccessDenied", "The caller is not authorized to perform: %s", action)
 		}
 	}
 	return nil
@@ -103,26 +103,26 @@ func (r *request) neededActions() []string {
 	return actions
 }
 
-// matches reports whether value matches a policy's pattern, which may have
+// matchesPattern reports whether value matches a policy's pattern, which may have
 // wildcards. It ignores case.
-func matches(pattern, value string) bool {
+func matchesPattern(pattern, value string) bool {
 	ok, _ := path.Match(strings.ToLower(pattern), strings.ToLower(value))
 	return ok
 }
 
-// admits reports whether the queue's policy lets the SNS topic with that ARN
-// send to it. It evaluates only Allow statements, and only the condition
+// acceptsTopic reports whether the queue's policy lets the SNS topic with that
+// ARN send to it. It evaluates only Allow statements, and only the condition
 // aws:SourceArn.
-func (q *queue) admits(topic string) bool {
+func (q *queue) acceptsTopic(topic string) bool {
 	if strings.HasSuffix(q.kmsKey, "alias/aws/sqs") {
 		return false
 	}
 	var p struct{ Statement any }
 	_ = json.Unmarshal([]byte(q.policy), &p) // without a valid policy there are no statements, so the topic is refused
 	has := func(patterns any, value string) bool {
-		return slices.ContainsFunc(list(patterns), func(p any) bool { return matches(fmt.Sprint(p), value) })
+		return slices.ContainsFunc(asList(patterns), func(p any) bool { return matchesPattern(fmt.Sprint(p), value) })
 	}
-	return slices.ContainsFunc(list(p.Statement), func(v any) bool {
+	return slices.ContainsFunc(asList(p.Statement), func(v any) bool {
 		s, _ := v.(map[string]any)
 		principal, _ := s["Principal"].(map[string]any)
 		conditions, _ := s["Condition"].(map[string]any)
@@ -136,9 +136,9 @@ func (q *queue) admits(topic string) bool {
 	})
 }
 
-// list returns a policy element as a slice. In JSON the element may be a single
+// asList returns a policy element as a slice. In JSON the element may be a single
 // value or an array.
-func list(v any) []any {
+func asList(v any) []any {
 	if many, ok := v.([]any); ok {
 		return many
 	}

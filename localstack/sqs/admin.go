@@ -7,12 +7,12 @@ import (
 	"time"
 )
 
-// deletedFor is how long a deleted queue's name can't be reused (SQS-F-56).
-const deletedFor = time.Minute
+// nameReuseDelay is how long a deleted queue's name can't be reused (SQS-F-56).
+const nameReuseDelay = time.Minute
 
-// byARN returns the queue with that ARN. It returns nil if the queue doesn't
-// exist or is still within its [CreationDelay].
-func (s *Server) byARN(arn string) *queue {
+// queueByARNLocked returns the queue with that ARN. It returns nil if the queue
+// doesn't exist or is still within its [CreationDelay].
+func (s *Server) queueByARNLocked(arn string) *queue {
 	q := s.queues[arn]
 	if q != nil && s.creationDelay > 0 && s.now() < q.created+int64(s.creationDelay) {
 		return nil
@@ -20,28 +20,29 @@ func (s *Server) byARN(arn string) *queue {
 	return q
 }
 
-// byURL returns the queue that the request's QueueUrl names. It ignores the
-// URL's host, because clients may reach the emulator under several host names.
-func (s *Server) byURL(r *request) (*queue, *apiError) {
+// queueByURLLocked returns the queue that the request's QueueUrl names. It
+// ignores the URL's host, because clients may reach the emulator under several
+// host names.
+func (s *Server) queueByURLLocked(r *request) (*queue, *apiError) {
 	if r.queueURL == "" {
-		return nil, missing("QueueUrl")
+		return nil, missingParameter("QueueUrl")
 	}
-	name := nameOf(r.queueURL)
-	owner := nameOf(strings.TrimSuffix(r.queueURL, "/"+name))
-	if q := s.byARN(r.scope.of(choose(isAccount(owner), owner, "")).arn("sqs", name)); q != nil {
+	name := lastPathSegment(r.queueURL)
+	owner := lastPathSegment(strings.TrimSuffix(r.queueURL, "/"+name))
+	if q := s.queueByARNLocked(r.scope.withAccount(choose(isAccount(owner), owner, "")).arn("sqs", name)); q != nil {
 		return q, nil
 	}
 	return nil, noQueue()
 }
 
-func nameOf(url string) string { return url[strings.LastIndexByte(url, '/')+1:] }
+func lastPathSegment(url string) string { return url[strings.LastIndexByte(url, '/')+1:] }
 
-// createQueue creates a queue. If the queue already exists with the same
+// createQueueLocked creates a queue. If the queue already exists with the same
 // attributes, it returns that queue (SQS-F-58).
-func (s *Server) createQueue(r *request) (*queue, *apiError) {
+func (s *Server) createQueueLocked(r *request) (*queue, *apiError) {
 	name := r.queueName
 	if name == "" {
-		return nil, missing("QueueName")
+		return nil, missingParameter("QueueName")
 	}
 	fifo := false
 	for _, a := range r.attributes {
@@ -58,28 +59,28 @@ func (s *Server) createQueue(r *request) (*queue, *apiError) {
 	}
 	base, suffix := strings.CutSuffix(name, ".fifo")
 	switch {
-	case fifo && (!suffix || !queueName(base) || len(name) > 80):
+	case fifo && (!suffix || !isValidName(base) || len(name) > 80):
 		return nil, invalid("The name of a FIFO queue can only include alphanumeric characters, hyphens, or underscores, must end with .fifo suffix and be 1 to 80 in length.")
-	case !fifo && (!queueName(name) || len(name) > 80):
+	case !fifo && (!isValidName(name) || len(name) > 80):
 		return nil, invalid("Can only include alphanumeric characters, hyphens, or underscores. 1 to 80 in length")
 	}
 	now, arn := s.now(), r.scope.arn("sqs", name)
 	if q := s.queues[arn]; q != nil {
-		if clash := s.differs(q, r.attributes); clash != "" {
-			return nil, failure(400, modelled+"QueueNameExists", "QueueAlreadyExists", "A queue already exists with the same name and a different value for attribute %s", clash)
+		if clash := s.conflictingAttributeLocked(q, r.attributes); clash != "" {
+			return nil, newAPIError(400, sqsShapePrefix+"QueueNameExists", "QueueAlreadyExists", "A queue already exists with the same name and a different value for attribute %s", clash)
 		}
 		return q, nil
 	}
 	if until, ok := s.deleted[arn]; ok && now < until {
-		return nil, failure(400, modelled+"QueueDeletedRecently", legacy+"QueueDeletedRecently", "You must wait 60 seconds after deleting a queue before you can create another with the same name.")
+		return nil, newAPIError(400, sqsShapePrefix+"QueueDeletedRecently", legacyCodePrefix+"QueueDeletedRecently", "You must wait 60 seconds after deleting a queue before you can create another with the same name.")
 	}
-	q := &queue{server: s, name: name, scope: r.scope, arn: arn, fifo: fifo, settings: defaults(), tags: map[string]string{}, created: now, changed: now}
+	q := &queue{server: s, name: name, scope: r.scope, arn: arn, fifo: fifo, settings: defaultSettings(), tags: map[string]string{}, created: now, changed: now}
 	q.clear()
-	set, err := s.set(q, r.attributes, true)
+	set, err := s.settingsWithLocked(q, r.attributes, true)
 	if err != nil {
 		return nil, err
 	}
-	if err := q.tag(r.tags); err != nil {
+	if err := q.addTags(r.tags); err != nil {
 		return nil, err
 	}
 	q.settings = set
@@ -90,7 +91,7 @@ func (s *Server) createQueue(r *request) (*queue, *apiError) {
 	return q, nil
 }
 
-func queueName(s string) bool {
+func isValidName(s string) bool {
 	for i := range len(s) {
 		c := s[i]
 		if !('a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '-' || c == '_') {
@@ -100,11 +101,11 @@ func queueName(s string) bool {
 	return s != ""
 }
 
-// differs returns the name of the first attribute in attrs whose value differs
-// from q's, or "" if all match.
-func (s *Server) differs(q *queue, attrs []pair) string {
+// conflictingAttributeLocked returns the name of the first attribute in attrs
+// whose value differs from q's, or "" if all match.
+func (s *Server) conflictingAttributeLocked(q *queue, attrs []pair) string {
 	have := map[string]string{}
-	q.readable(func(name, value string) { have[name] = value })
+	q.eachAttribute(func(name, value string) { have[name] = value })
 	for _, a := range attrs {
 		v, ok := have[a.key]
 		if !ok && a.key == "KmsDataKeyReusePeriodSeconds" {
@@ -122,7 +123,7 @@ func (s *Server) differs(q *queue, attrs []pair) string {
 	return ""
 }
 
-func (s *Server) deleteQueue(q *queue) {
+func (s *Server) deleteQueueLocked(q *queue) {
 	now := s.now()
 	q.clear()
 	q.deleted = true
@@ -131,7 +132,7 @@ func (s *Server) deleteQueue(q *queue) {
 		q.alarm = nil
 	}
 	for _, w := range q.waiters {
-		w.rouse()
+		w.signal()
 	}
 	if q.task != nil {
 		q.task.stop()
@@ -142,34 +143,34 @@ func (s *Server) deleteQueue(q *queue) {
 			delete(s.deleted, name)
 		}
 	}
-	s.deleted[q.arn] = now + int64(deletedFor)
+	s.deleted[q.arn] = now + int64(nameReuseDelay)
 }
 
-// purge deletes all of the queue's messages. It fails if the queue was purged
-// in the last minute (SQS-F-10).
-func (s *Server) purge(q *queue) *apiError {
+// purgeLocked deletes all of the queue's messages. It fails if the queue was
+// purged in the last minute (SQS-F-10).
+func (s *Server) purgeLocked(q *queue) *apiError {
 	now := s.now()
 	if q.purged != 0 && now < q.purged+int64(time.Minute) {
-		return failure(403, modelled+"PurgeQueueInProgress", legacy+"PurgeQueueInProgress", "Only one PurgeQueue operation on %s is allowed every 60 seconds.", q.name)
+		return newAPIError(403, sqsShapePrefix+"PurgeQueueInProgress", legacyCodePrefix+"PurgeQueueInProgress", "Only one PurgeQueue operation on %s is allowed every 60 seconds.", q.name)
 	}
 	q.purged = now
 	q.clear()
-	q.after(now)
+	q.notifyWaiters(now)
 	return nil
 }
 
-func (s *Server) setAttributes(q *queue, attrs []pair) *apiError {
+func (s *Server) setAttributesLocked(q *queue, attrs []pair) *apiError {
 	if len(attrs) == 0 {
-		return missing("Attribute.Name")
+		return missingParameter("Attribute.Name")
 	}
-	set, err := s.set(q, attrs, false)
+	set, err := s.settingsWithLocked(q, attrs, false)
 	if err != nil {
 		return err
 	}
 	now := s.now()
 	q.settings, q.changed = set, now
-	q.tick(now)
-	q.after(now)
+	q.applyTimeouts(now)
+	q.notifyWaiters(now)
 	return nil
 }
 
@@ -182,16 +183,16 @@ var attributeNames = []string{
 	"RedriveAllowPolicy", "SqsManagedSseEnabled",
 }
 
-func (s *Server) getAttributes(q *queue, names []string) ([]pair, *apiError) {
+func (s *Server) getAttributesLocked(q *queue, names []string) ([]pair, *apiError) {
 	for _, n := range names {
 		if !slices.Contains(attributeNames, n) {
 			return nil, unknownAttribute(n)
 		}
 	}
-	q.tick(s.now())
-	w := wants(names, "All")
+	q.applyTimeouts(s.now())
+	w := newAttributeFilter(names, "All")
 	var out []pair
-	q.readable(func(name, value string) {
+	q.eachAttribute(func(name, value string) {
 		if w.has(name) {
 			out = append(out, pair{name, value})
 		}
@@ -199,10 +200,10 @@ func (s *Server) getAttributes(q *queue, names []string) ([]pair, *apiError) {
 	return out, nil
 }
 
-// page sorts names and returns the page that the request selects, with the
+// paginate sorts names and returns the page that the request selects, with the
 // token for the next page (SQS-F-71). A token encodes the last name of the
 // previous page.
-func page(names []string, r *request) (cut []string, next string, err *apiError) {
+func paginate(names []string, r *request) (cut []string, next string, err *apiError) {
 	slices.Sort(names)
 	limit := maxListed
 	if r.maxResults.set {
@@ -230,28 +231,28 @@ func page(names []string, r *request) (cut []string, next string, err *apiError)
 	return names, next, nil
 }
 
-func (s *Server) listQueues(r *request) ([]string, string, *apiError) {
+func (s *Server) listQueuesLocked(r *request) ([]string, string, *apiError) {
 	var names []string
 	for _, q := range s.queues {
 		if q.scope == r.scope && strings.HasPrefix(q.name, r.prefix) {
 			names = append(names, q.name)
 		}
 	}
-	return page(names, r)
+	return paginate(names, r)
 }
 
-func (s *Server) listSources(q *queue, r *request) ([]string, string, *apiError) {
+func (s *Server) listSourcesLocked(q *queue, r *request) ([]string, string, *apiError) {
 	var names []string
 	for _, o := range s.queues {
 		if o.target == q.arn {
 			names = append(names, o.name)
 		}
 	}
-	return page(names, r)
+	return paginate(names, r)
 }
 
-// tag adds tags (SQS-F-72).
-func (q *queue) tag(tags []pair) *apiError {
+// addTags adds tags (SQS-F-72).
+func (q *queue) addTags(tags []pair) *apiError {
 	fresh := 0
 	for _, t := range tags {
 		if t.key == "" || len(t.key) > 128 || len(t.value) > 256 {

@@ -25,78 +25,78 @@ func (s *Server) apply(c *call, r *request, h host, b []byte) ([]byte, *apiError
 	r.done = 1
 	switch r.op {
 	case "CreateQueue":
-		q, err := s.createQueue(r)
+		q, err := s.createQueueLocked(r)
 		if err != nil {
 			return b, err
 		}
-		return object(b).str("QueueUrl", h.url(q.scope, q.name)).end(), nil
+		return beginObject(b).str("QueueUrl", h.url(q.scope, q.name)).end(), nil
 	case "GetQueueUrl":
-		q := s.byARN(r.scope.of(r.owner).arn("sqs", r.queueName))
+		q := s.queueByARNLocked(r.scope.withAccount(r.owner).arn("sqs", r.queueName))
 		if q == nil {
 			return b, noQueue()
 		}
-		return object(b).str("QueueUrl", h.url(q.scope, q.name)).end(), nil
+		return beginObject(b).str("QueueUrl", h.url(q.scope, q.name)).end(), nil
 	case "ListQueues":
-		names, next, err := s.listQueues(r)
+		names, next, err := s.listQueuesLocked(r)
 		if err != nil {
 			return b, err
 		}
-		o := object(b)
+		o := beginObject(b)
 		if len(names) > 0 {
 			o = o.urls("QueueUrls", names, r.scope, h)
 		}
-		return o.opt("NextToken", next).end(), nil
+		return o.optionalStr("NextToken", next).end(), nil
 	case "StartMessageMoveTask":
-		t, err := s.startTask(r)
+		t, err := s.startTaskLocked(r)
 		if err != nil {
 			return b, err
 		}
-		return object(b).str("TaskHandle", t.handle()).end(), nil
+		return beginObject(b).str("TaskHandle", t.handle()).end(), nil
 	case "CancelMessageMoveTask":
-		t, err := s.cancelTask(r)
+		t, err := s.cancelTaskLocked(r)
 		if err != nil {
 			return b, err
 		}
-		return object(b).num("ApproximateNumberOfMessagesMoved", t.moved).end(), nil
+		return beginObject(b).num("ApproximateNumberOfMessagesMoved", t.moved).end(), nil
 	case "ListMessageMoveTasks":
-		return s.applyListTasks(r, b)
+		return s.applyListTasksLocked(r, b)
 	}
-	q, err := s.byURL(r)
+	q, err := s.queueByURLLocked(r)
 	if err != nil {
 		return b, err
 	}
-	return s.applyQueue(q, r, h, b)
+	return s.applyQueueLocked(q, r, h, b)
 }
 
-// applyQueue executes an administrative operation on an existing queue.
-func (s *Server) applyQueue(q *queue, r *request, h host, b []byte) ([]byte, *apiError) {
+// applyQueueLocked executes an administrative operation on an existing queue.
+func (s *Server) applyQueueLocked(q *queue, r *request, h host, b []byte) ([]byte, *apiError) {
 	var err *apiError
 	switch r.op {
 	case "DeleteQueue":
-		s.deleteQueue(q)
+		s.deleteQueueLocked(q)
 	case "PurgeQueue":
-		err = s.purge(q)
+		err = s.purgeLocked(q)
 	case "SetQueueAttributes":
-		err = s.setAttributes(q, r.attributes)
+		err = s.setAttributesLocked(q, r.attributes)
 	case "GetQueueAttributes":
 		var attrs []pair
-		if attrs, err = s.getAttributes(q, r.names); err == nil {
-			return object(b).pairs("Attributes", attrs).end(), nil
+		if attrs, err = s.getAttributesLocked(q, r.names); err == nil {
+			return beginObject(b).pairs("Attributes", attrs).end(), nil
 		}
 	case "ListDeadLetterSourceQueues":
-		names, next, err := s.listSources(q, r)
+		names, next, err := s.listSourcesLocked(q, r)
 		if err != nil {
 			return b, err
 		}
-		return object(b).urls("queueUrls", names, q.scope, h).opt("NextToken", next).end(), nil
+		return beginObject(b).urls("queueUrls", names, q.scope, h).optionalStr("NextToken", next).end(), nil
 	case "TagQueue":
-		err = q.tag(r.tags)
+		err = q.addTags(r.tags)
 	case "UntagQueue":
 		for _, k := range r.tagKeys {
 			delete(q.tags, k)
 		}
 	case "ListQueueTags":
-		return object(b).pairs("Tags", sortedPairs(q.tags)).end(), nil
+		return beginObject(b).pairs("Tags", sortedPairs(q.tags)).end(), nil
 	case "AddPermission":
 		err = q.addPermission(r)
 	case "RemovePermission":
@@ -104,11 +104,11 @@ func (s *Server) applyQueue(q *queue, r *request, h host, b []byte) ([]byte, *ap
 	default:
 		err = unknownOperation()
 	}
-	return object(b).end(), err
+	return beginObject(b).end(), err
 }
 
-func (s *Server) applyListTasks(r *request, b []byte) ([]byte, *apiError) {
-	tasks, err := s.listTasks(r)
+func (s *Server) applyListTasksLocked(r *request, b []byte) ([]byte, *apiError) {
+	tasks, err := s.listTasksLocked(r)
 	if err != nil {
 		return b, err
 	}
@@ -117,8 +117,8 @@ func (s *Server) applyListTasks(r *request, b []byte) ([]byte, *apiError) {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		o := object(b).num("ApproximateNumberOfMessagesMoved", t.moved).num("ApproximateNumberOfMessagesToMove", t.toMove)
-		o = o.opt("DestinationArn", t.destination).opt("FailureReason", t.failed)
+		o := beginObject(b).num("ApproximateNumberOfMessagesMoved", t.moved).num("ApproximateNumberOfMessagesToMove", t.toMove)
+		o = o.optionalStr("DestinationArn", t.destination).optionalStr("FailureReason", t.failed)
 		if t.rate > 0 {
 			o = o.num("MaxNumberOfMessagesPerSecond", t.rate)
 		}
@@ -139,52 +139,52 @@ func (s *Server) applySend(c *call, r *request, b []byte) ([]byte, *apiError) {
 			return b, err
 		}
 		for i := range r.entries {
-			r.entries[i].prepare(r.trace)
+			r.entries[i].buildMessage(r.trace)
 		}
 	} else {
-		r.prepare(r.trace)
+		r.buildMessage(r.trace)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !c.alive() {
 		return b, nil
 	}
-	q, err := s.byURL(r)
+	q, err := s.queueByURLLocked(r)
 	if err != nil {
 		return b, err
 	}
 	now := s.now()
-	q.tick(now)
+	q.applyTimeouts(now)
 	if !batched {
-		out, err := s.send(q, &r.entry, false, now)
+		out, err := s.sendLocked(q, &r.entry, false, now)
 		if err != nil {
 			return b, err
 		}
 		r.done = 1
-		q.after(now)
-		return object(b).sent(q, out).end(), nil
+		q.notifyWaiters(now)
+		return beginObject(b).sendResult(q, out).end(), nil
 	}
 	if err := q.checkSendBatch(r); err != nil {
 		return b, err
 	}
-	res := results{b: b}
+	res := batchResults{b: b}
 	for i := range r.entries {
 		e := &r.entries[i]
 		if err := r.injected[i]; err != nil {
-			res.fail(e, err)
+			res.addFailure(e, err)
 			continue
 		}
-		out, err := s.send(q, e, true, now)
+		out, err := s.sendLocked(q, e, true, now)
 		if err != nil {
-			res.fail(e, err)
+			res.addFailure(e, err)
 			continue
 		}
-		res.ok(e)
-		res.object = res.object.sent(q, out)
-		res.close()
+		res.beginSuccess(e)
+		res.object = res.object.sendResult(q, out)
+		res.endSuccess()
 	}
 	r.done = res.succeeded
-	q.after(now)
+	q.notifyWaiters(now)
 	return res.end(), nil
 }
 
@@ -199,7 +199,7 @@ func (r *request) checkBatch() *apiError {
 	}
 	for i := range r.entries {
 		id := r.entries[i].id.s
-		if !queueName(id) || len(id) > 80 {
+		if !isValidName(id) || len(id) > 80 {
 			return batchError("InvalidBatchEntryId", "A batch entry id can only contain alphanumeric characters, hyphens and underscores. It can be at most 80 letters long.")
 		}
 		for j := range i {
@@ -249,12 +249,12 @@ func (s *Server) applySettle(c *call, r *request, b []byte) ([]byte, *apiError) 
 	if !c.alive() {
 		return b, nil
 	}
-	q, err := s.byURL(r)
+	q, err := s.queueByURLLocked(r)
 	if err != nil {
 		return b, err
 	}
 	now := s.now()
-	q.tick(now)
+	q.applyTimeouts(now)
 	settle := q.changeVisibility
 	if deletes {
 		settle = q.delete
@@ -264,69 +264,69 @@ func (s *Server) applySettle(c *call, r *request, b []byte) ([]byte, *apiError) 
 			return b, err
 		}
 		r.done = 1
-		q.after(now)
-		return object(b).end(), nil
+		q.notifyWaiters(now)
+		return beginObject(b).end(), nil
 	}
-	res := results{b: b}
+	res := batchResults{b: b}
 	for i := range r.entries {
 		e := &r.entries[i]
 		if err := r.injected[i]; err != nil {
-			res.fail(e, err)
+			res.addFailure(e, err)
 			continue
 		}
 		if err := settle(e, now); err != nil {
-			res.fail(e, err)
+			res.addFailure(e, err)
 			continue
 		}
-		res.ok(e)
-		res.close()
+		res.beginSuccess(e)
+		res.endSuccess()
 	}
 	r.done = res.succeeded
-	q.after(now)
+	q.notifyWaiters(now)
 	return res.end(), nil
 }
 
 // applyReceive executes ReceiveMessage. It encodes the messages after it has
 // released the lock.
 func (s *Server) applyReceive(c *call, r *request, b []byte) ([]byte, *apiError) {
-	got, q, err := s.lockedReceive(c, r)
+	got, q, err := s.lockAndReceive(c, r)
 	if err != nil {
 		return b, err
 	}
 	r.done = len(got)
 	if len(got) == 0 {
-		return object(b).end(), nil // SQS omits the key Messages if there are none (SQS-F-63)
+		return beginObject(b).end(), nil // SQS omits the key Messages if there are none (SQS-F-63)
 	}
-	system := wants(r.systemNames, "All")
-	if more := wants(r.names, "All"); more.all || len(more.names) > 0 {
+	system := newAttributeFilter(r.systemNames, "All")
+	if more := newAttributeFilter(r.names, "All"); more.all || len(more.names) > 0 {
 		system.all = system.all || more.all
 		system.names = append(system.names, more.names...)
 	}
-	attrs := wants(r.attrNames, "All", ".*", "*")
+	attrs := newAttributeFilter(r.attrNames, "All", ".*", "*")
 	b = append(b, `{"Messages":[`...)
 	for i := range got {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		b = got[i].append(b, q, system, attrs)
+		b = got[i].appendJSON(b, q, system, attrs)
 	}
 	return append(b, "]}"...), nil
 }
 
-func (s *Server) lockedReceive(c *call, r *request) ([]handed, *queue, *apiError) {
+func (s *Server) lockAndReceive(c *call, r *request) ([]delivery, *queue, *apiError) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !c.alive() {
 		return nil, nil, nil
 	}
-	q, err := s.byURL(r)
+	q, err := s.queueByURLLocked(r)
 	if err != nil {
 		return nil, nil, err
 	}
-	a, err := q.ask(r)
+	a, err := q.parseReceive(r)
 	if err != nil {
 		return nil, nil, err
 	}
-	got, err := s.receive(c, q, a)
+	got, err := s.receiveLocked(c, q, a)
 	return got, q, err
 }

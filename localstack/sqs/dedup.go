@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// window is how long a FIFO queue remembers a deduplication ID (SQS-F-02). It
-// is also how long a receive can be retried with the same
+// dedupWindow is how long a FIFO queue remembers a deduplication ID (SQS-F-02).
+// It is also how long a receive can be retried with the same
 // ReceiveRequestAttemptId (SQS-F-27).
-const window = 5 * time.Minute
+const dedupWindow = 5 * time.Minute
 
 // dedupKey identifies the duplicates of a message. It is a hash of the
 // deduplication ID and, if the deduplication scope is messageGroup, of the
@@ -18,7 +18,7 @@ const window = 5 * time.Minute
 // scan.
 type dedupKey [sha256.Size]byte
 
-func keyOf(m *message, scoped bool) dedupKey {
+func dedupKeyOf(m *message, scoped bool) dedupKey {
 	var b [2 + 128 + 128]byte
 	k := append(b[:0], 0, byte(len(m.dedup)))
 	k = append(k, m.dedup...)
@@ -29,9 +29,9 @@ func keyOf(m *message, scoped bool) dedupKey {
 	return sha256.Sum256(k)
 }
 
-// known is the record of the first message with a dedup key. It is kept even
-// after that message is deleted (SQS-F-04).
-type known struct {
+// dedupRecord is the record of the first message with a dedup key. It is kept
+// even after that message is deleted (SQS-F-04).
+type dedupRecord struct {
 	id    [36]byte
 	seq   uint64
 	until int64
@@ -41,14 +41,14 @@ type known struct {
 // of each key starts at its first message (SQS-F-02), so keys expire in the
 // order in which they were added.
 type dedupMemory struct {
-	known map[dedupKey]known
+	known map[dedupKey]dedupRecord
 	order []dedupKey
 	head  int
 }
 
 // find removes the expired keys, and then returns the record for k, if there is
 // one.
-func (d *dedupMemory) find(k dedupKey, now int64) (known, bool) {
+func (d *dedupMemory) find(k dedupKey, now int64) (dedupRecord, bool) {
 	for d.head < len(d.order) {
 		first := d.order[d.head]
 		if d.known[first].until > now {
@@ -68,25 +68,27 @@ func (d *dedupMemory) find(k dedupKey, now int64) (known, bool) {
 // present already.
 func (d *dedupMemory) remember(k dedupKey, m *message, now int64) {
 	if d.known == nil {
-		d.known = map[dedupKey]known{}
+		d.known = map[dedupKey]dedupRecord{}
 	}
-	f := known{seq: m.uid, until: now + int64(window)}
+	f := dedupRecord{seq: m.uid, until: now + int64(dedupWindow)}
 	copy(f.id[:], m.id)
 	d.known[k] = f
 	d.order = append(d.order, k)
 }
 
-// attempt records the messages that a receive with a ReceiveRequestAttemptId
-// returned. It has no pointers to them, so that deleted messages can be freed.
-type attempt struct {
-	gave  []given
+// receiveAttempt records the messages that a receive with a
+// ReceiveRequestAttemptId returned. It has no pointers to them, so that deleted
+// messages can be freed.
+type receiveAttempt struct {
+	gave  []attemptMessage
 	until int64
 }
 
-// given describes one message of an attempt. uid identifies the message, and
-// receive is its receive count at the time. hides is when its lease ends now,
-// and ends is the end of the lease that its receipt handle encodes.
-type given struct {
+// attemptMessage describes one message of an attempt. uid identifies the
+// message, and receive is its receive count at the time. hides is when its
+// lease ends now, and ends is the end of the lease that its receipt handle
+// encodes.
+type attemptMessage struct {
 	uid     uint64
 	receive uint32
 	hides   int64
@@ -95,11 +97,11 @@ type given struct {
 
 // attemptMemory holds the recent receive attempts, by ReceiveRequestAttemptId.
 type attemptMemory struct {
-	known map[string]*attempt
+	known map[string]*receiveAttempt
 	sweep int // the size of known at which expired attempts are next removed
 }
 
-func (a *attemptMemory) find(id string, now int64) *attempt {
+func (a *attemptMemory) find(id string, now int64) *receiveAttempt {
 	t := a.known[id]
 	if t != nil && t.until <= now {
 		delete(a.known, id)
@@ -108,9 +110,9 @@ func (a *attemptMemory) find(id string, now int64) *attempt {
 	return t
 }
 
-func (a *attemptMemory) remember(id string, t *attempt, now int64) {
+func (a *attemptMemory) remember(id string, t *receiveAttempt, now int64) {
 	if a.known == nil {
-		a.known = map[string]*attempt{}
+		a.known = map[string]*receiveAttempt{}
 	}
 	if len(a.known) >= max(a.sweep, 256) {
 		for id, t := range a.known {

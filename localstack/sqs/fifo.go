@@ -43,8 +43,8 @@ func (l *groupList) remove(g *group) {
 	g.prev, g.next, g.listed = nil, nil, false
 }
 
-// enlist appends a message to its group.
-func (q *queue) enlist(m *message) {
+// addToGroup appends a message to its group.
+func (q *queue) addToGroup(m *message) {
 	g := q.groups[m.group]
 	if g == nil {
 		g = &group{name: strings.Clone(m.group)} // clone the name, because the group may outlive the message's text
@@ -63,10 +63,10 @@ func (q *queue) enlist(m *message) {
 	}
 }
 
-// delist removes a message from its group, which may unblock the group's next
-// message. It also moves the queue's horizon on, which may make one more
-// message receivable.
-func (q *queue) delist(m *message) {
+// removeFromGroup removes a message from its group, which may unblock the
+// group's next message. It also moves the queue's horizon on, which may make
+// one more message receivable.
+func (q *queue) removeFromGroup(m *message) {
 	g := m.inGroup
 	if m.gprev == nil {
 		g.head = m.gnext
@@ -82,17 +82,17 @@ func (q *queue) delist(m *message) {
 	if q.horizon != nil && m.uid <= q.horizon.uid {
 		if next := q.horizon.next; next != nil {
 			q.horizon = next
-			q.review(next.inGroup)
+			q.updateGroup(next.inGroup)
 		} else if q.horizon == m {
 			q.horizon = m.prev
 		}
 	}
-	q.review(g)
+	q.updateGroup(g)
 }
 
-// review adds g to the list of ready groups if its first message is receivable,
-// and removes it otherwise. It deletes an empty group.
-func (q *queue) review(g *group) {
+// updateGroup adds g to the list of ready groups if its first message is
+// receivable, and removes it otherwise. It deletes an empty group.
+func (q *queue) updateGroup(g *group) {
 	switch h := g.head; {
 	case g.busy:
 	case h == nil:
@@ -102,15 +102,16 @@ func (q *queue) review(g *group) {
 		if q.groups[g.name] == g {
 			delete(q.groups, g.name)
 		}
-	case !g.listed && h.state == ready && q.inSight(h):
+	case !g.listed && h.state == ready && q.withinHorizon(h):
 		q.ready.push(g)
 	case g.listed && h.state != ready:
 		q.ready.remove(g)
 	}
 }
 
-// inSight reports whether m is among the oldest messages of the queue, which
-// are the only ones that a receive considers. See [BacklogLimit] (SQS-F-32).
-func (q *queue) inSight(m *message) bool {
+// withinHorizon reports whether m is among the oldest messages of the queue,
+// which are the only ones that a receive considers. See [BacklogLimit]
+// (SQS-F-32).
+func (q *queue) withinHorizon(m *message) bool {
 	return q.horizon != nil && m.uid <= q.horizon.uid
 }

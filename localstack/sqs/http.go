@@ -90,9 +90,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = s.chargeQuota(in)
 	}
-	var verdict verdict
+	var verdict faultEffect
 	if err == nil {
-		verdict, err = s.strike(c, in, func() *apiError {
+		verdict, err = s.applyWithFaults(c, in, func() *apiError {
 			var failed *apiError
 			*buf, failed = s.apply(c, in, host{r}, (*buf)[:0])
 			return failed
@@ -100,9 +100,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if verdict.lost || !c.alive() {
 		if !verdict.cut {
-			c.hold()
+			c.waitForDisconnect()
 		}
-		s.traced(in, "no answer", began)
+		s.traceRequest(in, "no answer", began)
 		abort(w, r)
 		return
 	}
@@ -112,7 +112,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	} else if err != nil {
 		status, *buf = err.status, appendError((*buf)[:0], err)
 	}
-	s.traced(in, strconv.Itoa(status), began)
+	s.traceRequest(in, strconv.Itoa(status), began)
 	h := w.Header()
 	h["Content-Type"] = jsonType
 	h["Content-Length"] = []string{strconv.Itoa(len(*buf))}
@@ -122,7 +122,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if in.form != nil {
 		h.Set("Content-Type", "text/xml")
 	} else if err != nil {
-		h["X-Amzn-Query-Error"] = []string{err.code + choose(err.sender(), ";Sender", ";Receiver")}
+		h["X-Amzn-Query-Error"] = []string{err.code + choose(err.isSenderFault(), ";Sender", ";Receiver")}
 	}
 	if verdict.cut {
 		h["Connection"] = []string{"close"}
@@ -133,44 +133,44 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 var jsonType = []string{"application/x-amz-json-1.0"}
 
-// verdict tells ServeHTTP what an injected fault does to the response and the
+// faultEffect tells ServeHTTP what an injected fault does to the response and the
 // connection.
-type verdict struct {
+type faultEffect struct {
 	lost bool // no response is sent
 	cut  bool // the connection is closed
 }
 
-// strike calls apply to execute the request. If a fault matches the request,
-// strike injects it, and may skip or delay the call.
-func (s *Server) strike(c *call, in *request, apply func() *apiError) (verdict, *apiError) {
+// applyWithFaults calls apply to execute the request. If a fault matches the
+// request, applyWithFaults injects it, and may skip or delay the call.
+func (s *Server) applyWithFaults(c *call, in *request, apply func() *apiError) (faultEffect, *apiError) {
 	size := in.batchSize()
-	i, entry := s.faults.StrikeBatch(in.class().Ops(), in.op, in.concerns, max(size, 1))
+	i, entry := s.faults.StrikeBatch(in.opClass().Ops(), in.op, in.namesEntity, max(size, 1))
 	if i == nil {
 		err := apply()
-		return s.handout(in, err), err
+		return s.deliveryFault(in, err), err
 	}
 	f := i.Fault()
 	switch f.Kind {
 	case fault.LoseRequest:
-		return verdict{lost: true, cut: f.Cut}, nil
+		return faultEffect{lost: true, cut: f.Cut}, nil
 	case fault.Cut:
-		return verdict{lost: true, cut: true}, nil
+		return faultEffect{lost: true, cut: true}, nil
 	case fault.Error:
-		err := injected(faultCodes.For(f))
+		err := injectedError(faultCodes.For(f))
 		if entry >= 0 && size > 0 {
 			in.injected = map[int]*apiError{entry: err}
 			err = apply()
 		}
-		return verdict{cut: f.Cut}, err
+		return faultEffect{cut: f.Cut}, err
 	case fault.Delay:
-		if !s.sleep(c, i) {
-			return verdict{lost: true, cut: true}, nil
+		if !s.waitForDelay(c, i) {
+			return faultEffect{lost: true, cut: true}, nil
 		}
 		i.Answered(true)
 		err := apply()
-		v := s.handout(in, err)
+		v := s.deliveryFault(in, err)
 		if f.Cut {
-			v = verdict{lost: true, cut: true}
+			v = faultEffect{lost: true, cut: true}
 		}
 		return v, err
 	case fault.LoseResponse:
@@ -178,50 +178,50 @@ func (s *Server) strike(c *call, in *request, apply func() *apiError) (verdict, 
 		if c.alive() {
 			i.Answered(err == nil && in.done != 0)
 		}
-		return verdict{lost: true, cut: f.Cut}, err
+		return faultEffect{lost: true, cut: f.Cut}, err
 	}
-	return verdict{}, apply()
+	return faultEffect{}, apply()
 }
 
-// handout checks whether a fault drops the response of a ReceiveMessage that
-// returned messages.
-func (s *Server) handout(in *request, err *apiError) verdict {
+// deliveryFault checks whether a fault drops the response of a ReceiveMessage
+// that returned messages.
+func (s *Server) deliveryFault(in *request, err *apiError) faultEffect {
 	if in.op != "ReceiveMessage" || err != nil || in.done == 0 {
-		return verdict{}
+		return faultEffect{}
 	}
-	i := s.faults.StrikeHandout(in.op, in.concerns)
+	i := s.faults.StrikeHandout(in.op, in.namesEntity)
 	if i == nil {
-		return verdict{}
+		return faultEffect{}
 	}
 	i.Answered(true)
-	return verdict{lost: true, cut: i.Fault().Cut}
+	return faultEffect{lost: true, cut: i.Fault().Cut}
 }
 
-// concerns reports whether the request names the given queue or topic.
-func (r *request) concerns(name string) bool {
+// namesEntity reports whether the request names the given queue or topic.
+func (r *request) namesEntity(name string) bool {
 	arn := func(t text) bool { return t.s[strings.LastIndexByte(t.s, ':')+1:] == name }
-	return nameOf(r.queueURL) == name || r.queueName == name || arn(r.source) || arn(r.destination)
+	return lastPathSegment(r.queueURL) == name || r.queueName == name || arn(r.source) || arn(r.destination)
 }
 
-// hold blocks until the client disconnects, or Restart or Close ends the
-// connection.
-func (c *call) hold() {
+// waitForDisconnect blocks until the client disconnects, or Restart or Close
+// ends the connection.
+func (c *call) waitForDisconnect() {
 	select {
-	case <-c.gone():
+	case <-c.disconnected():
 	case <-c.cut:
 	}
 }
 
-// sleep waits for an injected delay on the server's clock. It reports false if the client
-// disconnects first.
-func (s *Server) sleep(c *call, i *fault.Injection) bool {
+// waitForDelay waits for an injected delay on the server's clock. It reports
+// false if the client disconnects first.
+func (s *Server) waitForDelay(c *call, i *fault.Injection) bool {
 	over := make(chan struct{})
 	t := i.Hold(s.clock, func() { close(over) })
 	defer t.Stop()
 	select {
 	case <-over:
 		return c.alive()
-	case <-c.gone():
+	case <-c.disconnected():
 	case <-c.cut:
 	}
 	return false
@@ -253,7 +253,7 @@ func (s *Server) decode(w http.ResponseWriter, r *http.Request, in *request) *ap
 		in.decodeQuery(src)
 	}
 	var err *apiError
-	if in.scope, err = s.caller(r.Header.Get("Authorization")); err != nil {
+	if in.scope, err = s.callerScope(r.Header.Get("Authorization")); err != nil {
 		return err
 	}
 	if err := s.checkSession(r.Header.Get("X-Amz-Security-Token")); err != nil {
@@ -261,14 +261,14 @@ func (s *Server) decode(w http.ResponseWriter, r *http.Request, in *request) *ap
 	}
 	in.trace = r.Header.Get("X-Amzn-Trace-Id")
 	if in.form != nil {
-		return s.permit(in)
+		return s.checkPermission(in)
 	}
 	op, ok := strings.CutPrefix(r.Header.Get("X-Amz-Target"), "AmazonSQS.")
 	if _, known := operations[op]; !ok || !known || r.Method != http.MethodPost {
 		return unknownOperation()
 	}
 	in.op = op
-	return cmp.Or(in.decode(src), s.permit(in))
+	return cmp.Or(in.decode(src), s.checkPermission(in))
 }
 
 // readAll reads the body into a string, copying it once.
@@ -297,11 +297,11 @@ func readAll(r io.Reader, size int64) (string, error) {
 	}
 }
 
-func (s *Server) traced(in *request, status string, began time.Time) {
+func (s *Server) traceRequest(in *request, status string, began time.Time) {
 	if s.trace == nil || s.traceWhen != nil && !s.traceWhen() {
 		return
 	}
-	name := nameOf(in.queueURL)
+	name := lastPathSegment(in.queueURL)
 	if name == "" {
 		name = in.queueName
 	}

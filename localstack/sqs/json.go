@@ -23,9 +23,9 @@ type scanner struct {
 	fail  *apiError
 }
 
-func (s *scanner) bad(why string) {
+func (s *scanner) setError(why string) {
 	if s.fail == nil {
-		s.fail = serialization(why)
+		s.fail = serializationError(why)
 	}
 }
 
@@ -37,7 +37,7 @@ type text struct {
 	ascii   bool
 }
 
-func (s *scanner) space() {
+func (s *scanner) skipSpace() {
 	for s.pos < len(s.src) {
 		switch s.src[s.pos] {
 		case ' ', '\t', '\n', '\r':
@@ -54,9 +54,9 @@ func (s *scanner) peek() byte {
 	if s.fail != nil {
 		return 0
 	}
-	s.space()
+	s.skipSpace()
 	if s.pos == len(s.src) {
-		s.bad("unexpected end of the request")
+		s.setError("unexpected end of the request")
 		return 0
 	}
 	return s.src[s.pos]
@@ -72,7 +72,7 @@ func (s *scanner) null() bool {
 
 func (s *scanner) word(w string) bool {
 	if !strings.HasPrefix(s.src[s.pos:], w) {
-		s.bad("unknown word")
+		s.setError("unknown word")
 		return false
 	}
 	s.pos += len(w)
@@ -86,14 +86,14 @@ func (s *scanner) enter(open byte) bool {
 	switch c := s.peek(); {
 	case c == open:
 		if s.depth++; s.depth > maxDepth {
-			s.bad("nested too deep")
+			s.setError("nested too deep")
 			return false
 		}
 		s.pos++
 		s.first = true
 		return true
 	case c != 'n':
-		s.bad("Start of structure or map found where not expected.")
+		s.setError("Start of structure or map found where not expected.")
 		return false
 	}
 	s.null()
@@ -116,7 +116,7 @@ func (s *scanner) more(end byte) bool {
 		s.first = false
 		return true
 	case c != ',':
-		s.bad("expected a comma")
+		s.setError("expected a comma")
 		return false
 	}
 	s.pos++
@@ -130,12 +130,12 @@ func (s *scanner) next() bool {
 		return false
 	}
 	if s.peek() != '"' {
-		s.bad("expected a key")
+		s.setError("expected a key")
 		return false
 	}
 	k := s.quoted()
 	if s.peek() != ':' {
-		s.bad("expected a colon")
+		s.setError("expected a colon")
 		return false
 	}
 	s.pos++
@@ -151,12 +151,12 @@ func (s *scanner) text() text {
 	case 'n':
 		s.null()
 	case 't', 'f':
-		s.bad("BOOLEAN_VALUE can not be converted to a String")
+		s.setError("BOOLEAN_VALUE can not be converted to a String")
 	case '{', '[':
-		s.bad("Start of structure or map found where not expected.")
+		s.setError("Start of structure or map found where not expected.")
 	case 0:
 	default:
-		s.bad("NUMBER_VALUE can not be converted to a String")
+		s.setError("NUMBER_VALUE can not be converted to a String")
 	}
 	return text{}
 }
@@ -173,14 +173,14 @@ func (s *scanner) integer() integer {
 		s.null()
 		return integer{}
 	case c == '"':
-		s.bad("STRING_VALUE can not be converted to an Integer")
+		s.setError("STRING_VALUE can not be converted to an Integer")
 		return integer{}
 	case c == 0:
 		return integer{}
 	}
 	n, err := strconv.ParseInt(s.number(), 10, 32) // the SQS API's integers have 32 bits
 	if err != nil {
-		s.bad("the value is not an Integer")
+		s.setError("the value is not an Integer")
 		return integer{}
 	}
 	return integer{int(n), true}
@@ -215,7 +215,7 @@ func (s *scanner) number() string {
 		ok = digits() > 0 && ok
 	}
 	if !ok {
-		s.bad("not a number")
+		s.setError("not a number")
 	}
 	return s.src[from:s.pos]
 }
@@ -252,25 +252,25 @@ func (s *scanner) quoted() text {
 	rest := s.src[s.pos:]
 	end := strings.IndexByte(rest, '"')
 	if end < 0 {
-		s.bad("a string without its end")
+		s.setError("a string without its end")
 		return text{}
 	}
 	piece := rest[:end]
 	if strings.IndexByte(piece, '\\') >= 0 {
 		return s.unescape()
 	}
-	control, ascii := look(piece)
+	control, ascii := classifyBytes(piece)
 	if control || !ascii && !utf8.ValidString(piece) {
-		s.bad("a string with control characters or invalid UTF-8")
+		s.setError("a string with control characters or invalid UTF-8")
 		return text{}
 	}
 	s.pos += end + 1
 	return text{s: piece, set: true, ascii: ascii}
 }
 
-// look reports whether s contains control characters, and whether it is all
-// ASCII. It checks eight bytes at a time.
-func look(s string) (control, ascii bool) {
+// classifyBytes reports whether s contains control characters, and whether it
+// is all ASCII. It checks eight bytes at a time.
+func classifyBytes(s string) (control, ascii bool) {
 	const high, low = 0x8080808080808080, 0x2020202020202020
 	var seen, under uint64
 	for len(s) >= 8 {
@@ -301,7 +301,7 @@ func (s *scanner) unescape() text {
 		piece := rest[:n]
 		for i := range len(piece) {
 			if piece[i] < ' ' {
-				s.bad("a control character in a string")
+				s.setError("a control character in a string")
 				return text{}
 			}
 		}
@@ -311,7 +311,7 @@ func (s *scanner) unescape() text {
 			s.pos++
 			out := b.String()
 			if !utf8.ValidString(out) {
-				s.bad("invalid UTF-8")
+				s.setError("invalid UTF-8")
 				return text{}
 			}
 			return text{s: out, set: true, escaped: true}
@@ -320,14 +320,14 @@ func (s *scanner) unescape() text {
 			return text{}
 		}
 	}
-	s.bad("a string without its end")
+	s.setError("a string without its end")
 	return text{}
 }
 
 func (s *scanner) escape(b *strings.Builder) bool {
 	const short, means = `"\/bfnrt`, "\"\\/\b\f\n\r\t"
 	if s.pos+1 == len(s.src) {
-		s.bad("a string without its end")
+		s.setError("a string without its end")
 		return false
 	}
 	c := s.src[s.pos+1]
@@ -336,22 +336,22 @@ func (s *scanner) escape(b *strings.Builder) bool {
 		s.pos += 2
 		return true
 	}
-	r, ok := s.unit()
+	r, ok := s.codeUnit()
 	if ok && utf16.IsSurrogate(r) {
-		low, second := s.unit()
+		low, second := s.codeUnit()
 		r = utf16.DecodeRune(r, low)
 		ok = second && r != utf8.RuneError
 	}
 	if !ok {
-		s.bad("an unknown escape or half a surrogate pair")
+		s.setError("an unknown escape or half a surrogate pair")
 		return false
 	}
 	b.WriteRune(r)
 	return true
 }
 
-// unit reads one UTF-16 code unit of the form \uXXXX.
-func (s *scanner) unit() (rune, bool) {
+// codeUnit reads one UTF-16 code unit of the form \uXXXX.
+func (s *scanner) codeUnit() (rune, bool) {
 	if len(s.src)-s.pos < 6 || s.src[s.pos] != '\\' || s.src[s.pos+1] != 'u' {
 		return 0, false
 	}

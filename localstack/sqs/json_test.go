@@ -130,7 +130,7 @@ func FuzzRequest(f *testing.F) {
 			for m := q.first; m != nil; m = m.next {
 				n++
 			}
-			if n != q.total || q.nInFlight < 0 || q.nDelayed < 0 || q.visible() < 0 {
+			if n != q.total || q.nInFlight < 0 || q.nDelayed < 0 || q.visibleCount() < 0 {
 				t.Fatalf("%s: %d messages, counted %d, %d in flight, %d delayed", q.name, n, q.total, q.nInFlight, q.nDelayed)
 			}
 		}

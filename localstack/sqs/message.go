@@ -152,9 +152,9 @@ func sumAttributes(attrs []attribute) [md5.Size]byte {
 	return md5.Sum(b)
 }
 
-// handle is a decoded receipt handle. Each receive of a message creates a new
-// one.
-type handle struct {
+// receiptHandle is a decoded receipt handle. Each receive of a message creates
+// a new one.
+type receiptHandle struct {
 	queue   uint64 // the queue's uid, so that a recreated queue rejects the old handles
 	message uint64
 	receive uint32 // the message's receive count when the handle was issued
@@ -167,7 +167,7 @@ const handleBytes = 3 + 8 + 8 + 4 + 8 + 4
 // invalid handle from an expired one.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-func (h handle) append(dst []byte) []byte {
+func (h receiptHandle) append(dst []byte) []byte {
 	var raw [handleBytes]byte
 	b := append(raw[:0], 1, 1, 1) // encodes as "AQEB", the prefix of real receipt handles
 	b = binary.BigEndian.AppendUint64(b, h.queue)
@@ -180,7 +180,7 @@ func (h handle) append(dst []byte) []byte {
 
 // parseHandle decodes a receipt handle. ok is false if the emulator can't have
 // issued s.
-func parseHandle(s string) (h handle, ok bool) {
+func parseHandle(s string) (h receiptHandle, ok bool) {
 	var raw [handleBytes + 2]byte
 	if len(s) != base64.StdEncoding.EncodedLen(handleBytes) {
 		return h, false

@@ -161,7 +161,7 @@ func TestHeap(t *testing.T) {
 }
 
 func TestHandles(t *testing.T) {
-	want := handle{queue: 1, message: 1 << 60, receive: 7, ends: -1}
+	want := receiptHandle{queue: 1, message: 1 << 60, receive: 7, ends: -1}
 	s := string(want.append(nil))
 	if got, ok := parseHandle(s); !ok || got != want {
 		t.Errorf("%+v %v", got, ok)

@@ -43,14 +43,14 @@ const maxActions = 7
 
 func (q *queue) addPermission(r *request) *apiError {
 	switch {
-	case !queueName(r.label) || len(r.label) > 80:
+	case !isValidName(r.label) || len(r.label) > 80:
 		return invalidValue(r.label, "Label", "Can only include alphanumeric characters, hyphens, or underscores. 1 to 80 in length.")
 	case len(r.accounts) == 0:
-		return missing("PrincipalId")
+		return missingParameter("PrincipalId")
 	case len(r.actions) == 0:
-		return missing("ActionName")
+		return missingParameter("ActionName")
 	case len(r.actions) > maxActions:
-		return failure(403, modelled+"OverLimit", "OverLimit", "%d Actions were found, maximum allowed is %d.", len(r.actions), maxActions)
+		return newAPIError(403, sqsShapePrefix+"OverLimit", "OverLimit", "%d Actions were found, maximum allowed is %d.", len(r.actions), maxActions)
 	}
 	for _, s := range q.statements {
 		if s.Sid == r.label {
@@ -60,7 +60,7 @@ func (q *queue) addPermission(r *request) *apiError {
 	s := statement{Sid: r.label, Effect: "Allow", Resource: q.arn}
 	var principals, actions []string
 	for _, a := range r.accounts {
-		if len(a) != 12 || !digits(a) {
+		if len(a) != 12 || !allDigits(a) {
 			return invalidValue(a, "PrincipalId", "Unable to verify.")
 		}
 		principals = append(principals, "arn:aws:iam::"+a+":root")
@@ -130,7 +130,7 @@ func oneOrMany(v []string) any {
 	return v
 }
 
-func digits(s string) bool {
+func allDigits(s string) bool {
 	for i := range len(s) {
 		if s[i] < '0' || s[i] > '9' {
 			return false

@@ -103,10 +103,10 @@ func (q *queue) clear() {
 	q.memory, q.attempts, q.tombs = dedupMemory{}, attemptMemory{}, tombstones{}
 }
 
-// tick applies the timeouts that have passed by now. It drops the messages that
-// are past their retention (SQS-F-17), even those in flight (SQS-F-70). It
-// makes a message visible once its lease or delay has ended.
-func (q *queue) tick(now int64) {
+// applyTimeouts applies the timeouts that have passed by now. It drops the
+// messages that are past their retention (SQS-F-17), even those in flight
+// (SQS-F-70). It makes a message visible once its lease or delay has ended.
+func (q *queue) applyTimeouts(now int64) {
 	for m := q.first; m != nil && q.expired(m, now); m = q.first {
 		q.drop(m)
 	}
@@ -133,7 +133,7 @@ func (q *queue) add(m *message, now int64) {
 	q.last = m
 	q.total++
 	if q.fifo {
-		q.enlist(m)
+		q.addToGroup(m)
 	}
 	if m.visibleAt > now {
 		m.state = delayed
@@ -143,7 +143,7 @@ func (q *queue) add(m *message, now int64) {
 	}
 	m.state = ready
 	if q.fifo {
-		q.review(m.inGroup)
+		q.updateGroup(m.inGroup)
 	} else {
 		q.fresh.push(m)
 	}
@@ -170,7 +170,7 @@ func (q *queue) show(m *message) {
 	}
 	m.state = ready
 	if q.fifo {
-		q.review(m.inGroup)
+		q.updateGroup(m.inGroup)
 	} else {
 		q.returned.push(m)
 	}
@@ -196,7 +196,7 @@ func (q *queue) drop(m *message) {
 		delete(q.received, m.uid)
 	}
 	if q.fifo {
-		q.delist(m)
+		q.removeFromGroup(m)
 	}
 	if m.prev == nil {
 		q.first = m.next
@@ -211,8 +211,8 @@ func (q *queue) drop(m *message) {
 	m.prev, m.next = nil, nil
 }
 
-// available reports whether a receive might return a message now.
-func (q *queue) available() bool {
+// hasReceivable reports whether a receive might return a message now.
+func (q *queue) hasReceivable() bool {
 	if q.nInFlight >= q.server.inFlightLimit {
 		return false
 	}
@@ -222,9 +222,9 @@ func (q *queue) available() bool {
 	return q.fresh.top() != nil || q.returned.top() != nil
 }
 
-// visible returns ApproximateNumberOfMessages: the messages that are neither in
-// flight nor delayed. That includes messages that are blocked in their FIFO
-// group.
-func (q *queue) visible() int { return q.total - q.nInFlight - q.nDelayed }
+// visibleCount returns ApproximateNumberOfMessages: the messages that are
+// neither in flight nor delayed. That includes messages that are blocked in
+// their FIFO group.
+func (q *queue) visibleCount() int { return q.total - q.nInFlight - q.nDelayed }
 
 func seconds(n int) time.Duration { return time.Duration(n) * time.Second }

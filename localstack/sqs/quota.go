@@ -34,7 +34,7 @@ var accountQuotas = map[string]struct {
 // limiters holds the limiters of one queue, topic or server by name. The server's lock guards it.
 type limiters map[string]*quota.Limiter
 
-func (l *limiters) take(s *Server, name string, perSecond, cost int) bool {
+func (l *limiters) tryTake(s *Server, name string, perSecond, cost int) bool {
 	if *l == nil {
 		*l = limiters{}
 	}
@@ -53,16 +53,16 @@ func (s *Server) chargeQuota(r *request) *apiError {
 	defer s.mu.Unlock()
 	admitted := true
 	if limit, ok := accountQuotas[r.op]; ok {
-		admitted = s.limiters.take(s, r.scope.arn("", limit.name), limit.perSecond, 1)
-	} else if r.class() == fault.Admin {
+		admitted = s.limiters.tryTake(s, r.scope.arn("", limit.name), limit.perSecond, 1)
+	} else if r.opClass() == fault.Admin {
 		return nil
 	} else if t := s.topics[r.topicARN()]; t != nil && t.fifo && !t.groupScope() {
-		admitted = t.limiters.take(s, "Publish", fifoTopicMessages, max(r.batchSize(), 1))
-	} else if q, _ := s.byURL(r); q != nil && q.fifo && !q.perGroup {
-		admitted = q.limiters.take(s, strings.TrimSuffix(r.op, "Batch"), fifoQueueRequests, 1)
+		admitted = t.limiters.tryTake(s, "Publish", fifoTopicMessages, max(r.batchSize(), 1))
+	} else if q, _ := s.queueByURLLocked(r); q != nil && q.fifo && !q.perGroup {
+		admitted = q.limiters.tryTake(s, strings.TrimSuffix(r.op, "Batch"), fifoQueueRequests, 1)
 	}
 	if !admitted {
-		return failure(http.StatusBadRequest, coral+"ThrottlingException", "ThrottlingException", "Rate exceeded")
+		return newAPIError(http.StatusBadRequest, commonShapePrefix+"ThrottlingException", "ThrottlingException", "Rate exceeded")
 	}
 	return nil
 }

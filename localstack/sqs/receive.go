@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// handed is one delivery of a message. It copies the counters and times, so
+// delivery is one delivery of a message. It copies the counters and times, so
 // that it can be encoded without the lock.
-type handed struct {
+type delivery struct {
 	m       *message
 	receive uint32
 	ends    int64
@@ -17,8 +17,8 @@ type handed struct {
 	first   int64
 }
 
-// ask holds the validated parameters of a ReceiveMessage request.
-type ask struct {
+// receiveParams holds the validated parameters of a ReceiveMessage request.
+type receiveParams struct {
 	max        int
 	wait       time.Duration
 	visibility time.Duration
@@ -32,8 +32,8 @@ const (
 	maxLease = 12 * time.Hour
 )
 
-func (q *queue) ask(r *request) (ask, *apiError) {
-	a := ask{max: 1, wait: q.wait, visibility: q.visibility}
+func (q *queue) parseReceive(r *request) (receiveParams, *apiError) {
+	a := receiveParams{max: 1, wait: q.wait, visibility: q.visibility}
 	if r.max.set {
 		if a.max = r.max.n; a.max < 1 || a.max > maxBatch {
 			return a, invalidValue(strconv.Itoa(a.max), "MaxNumberOfMessages", "Must be between 1 and 10, if provided.")
@@ -52,7 +52,7 @@ func (q *queue) ask(r *request) (ask, *apiError) {
 		a.visibility = seconds(v.n)
 	}
 	if r.attempt.set && q.fifo { // a standard queue ignores the attempt ID (SQS-F-59)
-		if a.attempt = r.attempt.s; !identifier(a.attempt) {
+		if a.attempt = r.attempt.s; !isValidIdentifier(a.attempt) {
 			return a, badIdentifier("ReceiveRequestAttemptId", a.attempt)
 		}
 	}
@@ -63,80 +63,81 @@ func badVisibility(n int) *apiError {
 	return invalidValue(strconv.Itoa(n), "VisibilityTimeout", "Must be between 0 and 43200, if provided.")
 }
 
-// receive leases and returns messages. If there are none and a.wait is
+// receiveLocked leases and returns messages. If there are none and a.wait is
 // positive, it waits for a message, and releases the lock while it waits. If
-// the client disconnects in that time, receive takes no message, because the
-// message would stay hidden with no consumer to handle it.
-func (s *Server) receive(c *call, q *queue, a ask) ([]handed, *apiError) {
+// the client disconnects in that time, receiveLocked takes no message, because
+// the message would stay hidden with no consumer to handle it.
+func (s *Server) receiveLocked(c *call, q *queue, a receiveParams) ([]delivery, *apiError) {
 	now := s.now()
-	q.tick(now)
+	q.applyTimeouts(now)
 	if a.attempt != "" {
-		if got, err := q.replay(a, now); got != nil || err != nil {
-			q.after(now)
+		if got, err := q.replayAttempt(a, now); got != nil || err != nil {
+			q.notifyWaiters(now)
 			return got, err
 		}
 	}
 	if !q.fifo && a.wait == 0 && q.nInFlight >= s.inFlightLimit {
 		return nil, overLimit() // SQS-F-30; a FIFO queue returns no messages instead (SQS-F-31)
 	}
-	got := s.take(q, a, now)
+	got := s.takeMessagesLocked(q, a, now)
 	if len(got) == 0 && a.wait > 0 && c.alive() {
-		got = s.poll(c, q, a)
+		got = s.longPollLocked(c, q, a)
 		now = s.now()
 	}
 	if q.deleted {
 		return nil, noQueue()
 	}
 	if a.attempt != "" && len(got) > 0 {
-		q.note(a, got, now)
+		q.recordAttempt(a, got, now)
 	}
-	q.after(now)
+	q.notifyWaiters(now)
 	return got, nil
 }
 
-// poll waits up to a.wait for messages, and leases and returns them. It
+// longPollLocked waits up to a.wait for messages, and leases and returns them. It
 // releases the lock while it waits.
-func (s *Server) poll(c *call, q *queue, a ask) []handed {
-	w := q.join()
-	defer q.leave(w)
+func (s *Server) longPollLocked(c *call, q *queue, a receiveParams) []delivery {
+	w := q.addWaiter()
+	defer q.removeWaiter(w)
 	timer := s.clock.AfterFunc(a.wait, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		w.expired = true
-		w.rouse()
+		w.signal()
 	})
 	defer timer.Stop()
 	for {
-		w.rest()
-		q.after(s.now())
+		w.clearWoken()
+		q.notifyWaiters(s.now())
 		s.mu.Unlock()
 		select {
 		case <-w.wake:
-		case <-c.gone():
+		case <-c.disconnected():
 		case <-c.cut:
 		}
 		s.mu.Lock()
 		now := s.now()
-		q.tick(now)
+		q.applyTimeouts(now)
 		if !c.alive() || q.deleted {
 			return nil
 		}
-		if got := s.take(q, a, now); len(got) > 0 || w.expired {
+		if got := s.takeMessagesLocked(q, a, now); len(got) > 0 || w.expired {
 			return got
 		}
 	}
 }
 
 func overLimit() *apiError {
-	return failure(403, modelled+"OverLimit", "OverLimit", "Too many messages are in flight.")
+	return newAPIError(403, sqsShapePrefix+"OverLimit", "OverLimit", "Too many messages are in flight.")
 }
 
-// take leases and returns up to a.max messages that are receivable now.
-func (s *Server) take(q *queue, a ask, now int64) []handed {
+// takeMessagesLocked leases and returns up to a.max messages that are
+// receivable now.
+func (s *Server) takeMessagesLocked(q *queue, a receiveParams, now int64) []delivery {
 	if q.fifo {
-		return s.takeGroups(q, a, now)
+		return s.takeFromGroupsLocked(q, a, now)
 	}
-	var got []handed
+	var got []delivery
 	for len(got) < a.max && q.nInFlight < s.inFlightLimit {
 		if q.returned.top() == nil {
 			q.mayReorder()
@@ -152,10 +153,10 @@ func (s *Server) take(q *queue, a ask, now int64) []handed {
 		if m.heapIndex >= 0 {
 			q.returned.remove(m)
 		}
-		if s.discard(q, m, now) {
+		if s.expireOrDeadLetterLocked(q, m, now) {
 			continue
 		}
-		got = append(got, q.hand(m, a, now))
+		got = append(got, q.startLease(m, a, now))
 	}
 	for _, h := range got {
 		if h.m.state == ready { // with a visibility timeout of 0, the message stays receivable
@@ -165,11 +166,11 @@ func (s *Server) take(q *queue, a ask, now int64) []handed {
 	return got
 }
 
-// takeGroups leases messages from a FIFO queue. It takes as many as it can from
-// one group before it moves to the next (SQS-F-51). In each group it stops at
-// the first message that is in flight or delayed (SQS-F-28).
-func (s *Server) takeGroups(q *queue, a ask, now int64) []handed {
-	var got []handed
+// takeFromGroupsLocked leases messages from a FIFO queue. It takes as many as
+// it can from one group before it moves to the next (SQS-F-51). In each group
+// it stops at the first message that is in flight or delayed (SQS-F-28).
+func (s *Server) takeFromGroupsLocked(q *queue, a receiveParams, now int64) []delivery {
+	var got []delivery
 	var visited []*group
 	for len(got) < a.max && q.nInFlight < s.inFlightLimit {
 		g := q.ready.first
@@ -179,25 +180,26 @@ func (s *Server) takeGroups(q *queue, a ask, now int64) []handed {
 		q.ready.remove(g)
 		g.busy = true
 		visited = append(visited, g)
-		for m := g.head; m != nil && m.state == ready && q.inSight(m) && len(got) < a.max && q.nInFlight < s.inFlightLimit; {
+		for m := g.head; m != nil && m.state == ready && q.withinHorizon(m) && len(got) < a.max && q.nInFlight < s.inFlightLimit; {
 			next := m.gnext
-			if !s.discard(q, m, now) {
-				got = append(got, q.hand(m, a, now))
+			if !s.expireOrDeadLetterLocked(q, m, now) {
+				got = append(got, q.startLease(m, a, now))
 			}
 			m = next
 		}
 	}
 	for _, g := range visited {
 		g.busy = false
-		q.review(g)
+		q.updateGroup(g)
 	}
 	return got
 }
 
-// discard removes a message instead of delivering it, and reports whether it
-// did. It drops a message that is past its retention. It moves a message that
-// has reached maxReceiveCount to the dead-letter queue (SQS-F-34).
-func (s *Server) discard(q *queue, m *message, now int64) bool {
+// expireOrDeadLetterLocked removes a message instead of delivering it, and
+// reports whether it did. It drops a message that is past its retention. It
+// moves a message that has reached maxReceiveCount to the dead-letter queue
+// (SQS-F-34).
+func (s *Server) expireOrDeadLetterLocked(q *queue, m *message, now int64) bool {
 	if q.expired(m, now) {
 		q.drop(m)
 		return true
@@ -205,11 +207,11 @@ func (s *Server) discard(q *queue, m *message, now int64) bool {
 	if q.maxReceives == 0 || m.receives < q.maxReceives {
 		return false
 	}
-	dlq := s.byARN(q.target)
+	dlq := s.queueByARNLocked(q.target)
 	if dlq == nil || dlq == q {
 		return false // the dead-letter queue is missing or is q itself, so the message stays
 	}
-	q.bury(m, now)
+	q.dropReceived(m, now)
 	dead := *m
 	dead.state, dead.heapIndex, dead.receives, dead.leaseEnds = ready, -1, 0, 0
 	dead.inGroup, dead.gprev, dead.gnext = nil, nil, nil
@@ -218,14 +220,14 @@ func (s *Server) discard(q *queue, m *message, now int64) bool {
 	if dlq.fifo {
 		dead.enqueuedAt, dead.sentAt = now, now // SQS-F-35
 	}
-	dlq.tick(now)
+	dlq.applyTimeouts(now)
 	dlq.add(&dead, now)
-	dlq.after(now)
+	dlq.notifyWaiters(now)
 	return true
 }
 
-// hand counts a receive of m, starts its lease, and returns the delivery.
-func (q *queue) hand(m *message, a ask, now int64) handed {
+// startLease counts a receive of m, starts its lease, and returns the delivery.
+func (q *queue) startLease(m *message, a receiveParams, now int64) delivery {
 	if m.receives == 0 {
 		q.received[m.uid] = m
 	}
@@ -241,25 +243,25 @@ func (q *queue) hand(m *message, a ask, now int64) handed {
 	if a.visibility > 0 {
 		q.hide(m)
 	}
-	return handed{m: m, receive: uint32(m.receives), ends: m.leaseEnds, count: m.count, first: m.firstAt}
+	return delivery{m: m, receive: uint32(m.receives), ends: m.leaseEnds, count: m.count, first: m.firstAt}
 }
 
-// note records the messages that a receive returned under its
+// recordAttempt records the messages that a receive returned under its
 // ReceiveRequestAttemptId (SQS-F-27).
-func (q *queue) note(a ask, got []handed, now int64) {
-	t := &attempt{gave: make([]given, len(got)), until: now + int64(window)}
+func (q *queue) recordAttempt(a receiveParams, got []delivery, now int64) {
+	t := &receiveAttempt{gave: make([]attemptMessage, len(got)), until: now + int64(dedupWindow)}
 	for i, h := range got {
-		t.gave[i] = given{uid: h.m.uid, receive: h.receive, hides: h.m.visibleAt, ends: h.ends}
+		t.gave[i] = attemptMessage{uid: h.m.uid, receive: h.receive, hides: h.m.visibleAt, ends: h.ends}
 	}
 	q.attempts.remember(a.attempt, t, now)
 }
 
-// replay handles a receive that repeats a ReceiveRequestAttemptId. It returns
-// the same messages and handles, and restarts their leases (SQS-F-27). It
-// returns an error if one of the messages was settled or its lease was changed
-// (SQS-F-59). If the ID is unknown or all the leases have ended, it returns
-// nil, nil, and the request counts as a new receive.
-func (q *queue) replay(a ask, now int64) ([]handed, *apiError) {
+// replayAttempt handles a receive that repeats a ReceiveRequestAttemptId. It
+// returns the same messages and handles, and restarts their leases (SQS-F-27).
+// It returns an error if one of the messages was settled or its lease was
+// changed (SQS-F-59). If the ID is unknown or all the leases have ended, it
+// returns nil, nil, and the request counts as a new receive.
+func (q *queue) replayAttempt(a receiveParams, now int64) ([]delivery, *apiError) {
 	t := q.attempts.find(a.attempt, now)
 	if t == nil {
 		return nil, nil
@@ -275,16 +277,16 @@ func (q *queue) replay(a ask, now int64) ([]handed, *apiError) {
 	if over {
 		return nil, nil
 	}
-	got := make([]handed, len(t.gave))
+	got := make([]delivery, len(t.gave))
 	for i := range t.gave {
 		g := &t.gave[i]
 		m := q.received[g.uid]
 		m.takenAt, m.visibleAt = now, now+int64(a.visibility)
 		g.hides = m.visibleAt
 		q.hidden.fix(m)
-		got[i] = handed{m: m, receive: g.receive, ends: g.ends, count: m.count, first: m.firstAt}
+		got[i] = delivery{m: m, receive: g.receive, ends: g.ends, count: m.count, first: m.firstAt}
 	}
-	q.tick(now) // with a visibility timeout of 0, the leases end at once
+	q.applyTimeouts(now) // with a visibility timeout of 0, the leases end at once
 	return got, nil
 }
 
@@ -294,8 +296,8 @@ type call struct {
 	cut <-chan struct{} // closed by Restart and Close
 }
 
-// gone returns a channel that is closed when the client disconnects.
-func (c *call) gone() <-chan struct{} { return c.ctx.Done() }
+// disconnected returns a channel that is closed when the client disconnects.
+func (c *call) disconnected() <-chan struct{} { return c.ctx.Done() }
 
 func (c *call) alive() bool {
 	select {
@@ -306,13 +308,14 @@ func (c *call) alive() bool {
 	}
 }
 
-// wanted is the set of attribute names that a request selects (SQS-F-64).
-type wanted struct {
+// attributeFilter is the set of attribute names that a request selects
+// (SQS-F-64).
+type attributeFilter struct {
 	all   bool
 	names []string
 }
 
-func (w wanted) has(name string) bool {
+func (w attributeFilter) has(name string) bool {
 	if w.all {
 		return true
 	}
@@ -326,7 +329,7 @@ func (w wanted) has(name string) bool {
 
 // matches reports whether a message attribute is selected. Unlike has, it
 // treats a name that ends in ".*" as a prefix.
-func (w wanted) matches(name string) bool {
+func (w attributeFilter) matches(name string) bool {
 	if w.has(name) {
 		return true
 	}
@@ -338,8 +341,8 @@ func (w wanted) matches(name string) bool {
 	return false
 }
 
-func wants(names []string, all ...string) wanted {
-	w := wanted{names: names}
+func newAttributeFilter(names []string, all ...string) attributeFilter {
+	w := attributeFilter{names: names}
 	for _, n := range names {
 		for _, a := range all {
 			w.all = w.all || n == a

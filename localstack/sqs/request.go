@@ -43,7 +43,7 @@ type entry struct {
 	nattrs     int
 	system     []attribute
 
-	message *message // set by prepare
+	message *message // set by buildMessage
 }
 
 // request is a decoded request. One type serves all operations, because their
@@ -95,27 +95,27 @@ func (r *request) reset() {
 func (r *request) decode(src string) *apiError {
 	s := scanner{src: src}
 	if s.peek() != '{' {
-		s.bad("the request is no JSON object")
+		s.setError("the request is no JSON object")
 	}
 	if s.enter('{') {
 		for s.next() {
-			r.field(&s)
+			r.decodeField(&s)
 		}
 	}
 	if s.fail == nil {
-		if s.space(); s.pos < len(s.src) {
-			s.bad("something follows the request")
+		if s.skipSpace(); s.pos < len(s.src) {
+			s.setError("something follows the request")
 		}
 	}
 	return s.fail
 }
 
-func (r *request) field(s *scanner) {
+func (r *request) decodeField(s *scanner) {
 	switch s.key {
 	case "QueueUrl":
 		r.queueURL = s.text().s
 	case "Entries":
-		r.batch(s)
+		r.decodeBatch(s)
 	case "QueueName":
 		r.queueName = s.text().s
 	case "QueueOwnerAWSAccountId":
@@ -159,13 +159,13 @@ func (r *request) field(s *scanner) {
 	case "MaxNumberOfMessagesPerSecond":
 		r.rate = s.integer()
 	default:
-		r.entry.field(s)
+		r.entry.decodeField(s)
 	}
 }
 
-// batch reads the entries of a batch request. Entries beyond maxBatch are
+// decodeBatch reads the entries of a batch request. Entries beyond maxBatch are
 // counted but not stored.
-func (r *request) batch(s *scanner) {
+func (r *request) decodeBatch(s *scanner) {
 	r.entries, r.nentries = r.entries[:0], 0
 	if !s.enter('[') {
 		return
@@ -184,13 +184,13 @@ func (r *request) batch(s *scanner) {
 		*e = entry{attrs: e.attrs[:0], system: e.system[:0]}
 		if s.enter('{') {
 			for s.next() {
-				e.field(s)
+				e.decodeField(s)
 			}
 		}
 	}
 }
 
-func (e *entry) field(s *scanner) {
+func (e *entry) decodeField(s *scanner) {
 	switch s.key {
 	case "Id":
 		e.id = s.text()
@@ -227,7 +227,7 @@ func (s *scanner) attributes(into []attribute) ([]attribute, int) {
 		a := attribute{name: s.key}
 		if s.enter('{') {
 			for s.next() {
-				a.field(s)
+				a.decodeField(s)
 			}
 		}
 		at, again := slices.BinarySearchFunc(into, a.name, func(b attribute, name string) int { return strings.Compare(b.name, name) })
@@ -244,7 +244,7 @@ func (s *scanner) attributes(into []attribute) ([]attribute, int) {
 	return into, n
 }
 
-func (a *attribute) field(s *scanner) {
+func (a *attribute) decodeField(s *scanner) {
 	switch s.key {
 	case "DataType":
 		a.kind = s.text().s
@@ -256,7 +256,7 @@ func (a *attribute) field(s *scanner) {
 		if v := s.text(); v.set {
 			raw, err := base64.StdEncoding.DecodeString(v.s)
 			if err != nil {
-				s.bad("a BinaryValue is not base64")
+				s.setError("a BinaryValue is not base64")
 			}
 			a.value, a.set, a.binary = string(raw), true, true
 		}
@@ -276,7 +276,7 @@ func (s *scanner) list(into []string) []string {
 	}
 	for s.more(']') {
 		if len(into) == maxListed {
-			s.bad("a list is too long")
+			s.setError("a list is too long")
 			return into
 		}
 		into = append(into, s.text().s)
@@ -298,7 +298,7 @@ func (s *scanner) pairs(into []pair) []pair {
 		case i >= 0:
 			into[i].value = v.s
 		case len(into) == maxListed:
-			s.bad("a map is too long")
+			s.setError("a map is too long")
 			return into
 		default:
 			into = append(into, pair{k, v.s})

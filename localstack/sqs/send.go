@@ -7,15 +7,15 @@ import (
 	"strings"
 )
 
-// sent holds the fields of the response for one sent message.
-type sent struct {
+// sendResult holds the fields of the response for one sent message.
+type sendResult struct {
 	id, md5, attrsMD5, systemMD5 string
 	seq                          uint64 // 0 on a standard queue
 }
 
-// prepare builds e.message. It runs without the lock, so the checks that depend
-// on the queue are left to sendLocked.
-func (e *entry) prepare(trace string) {
+// buildMessage builds e.message. It runs without the lock, so the checks that
+// depend on the queue are left to sendLocked.
+func (e *entry) buildMessage(trace string) {
 	dedup := e.dedup.s
 	if !e.dedup.set && e.group.set {
 		// A content-based deduplication ID is the hash of the body only
@@ -29,41 +29,42 @@ func (e *entry) prepare(trace string) {
 	}
 }
 
-// send validates a message and stores it, unless it is a duplicate. batched is
-// true for an entry of a batch, for which SQS words an error differently.
-func (s *Server) send(q *queue, e *entry, batched bool, now int64) (sent, *apiError) {
-	if err := q.check(e, batched); err != nil {
-		return sent{}, err
+// sendLocked validates a message and stores it, unless it is a duplicate.
+// batched is true for an entry of a batch, for which SQS words an error
+// differently.
+func (s *Server) sendLocked(q *queue, e *entry, batched bool, now int64) (sendResult, *apiError) {
+	if err := q.checkMessage(e, batched); err != nil {
+		return sendResult{}, err
 	}
 	m := e.message
 	if !q.fifo {
 		m.dedup = ""
 	}
-	out := sent{id: m.id, md5: m.md5, attrsMD5: m.attrsMD5}
+	out := sendResult{id: m.id, md5: m.md5, attrsMD5: m.attrsMD5}
 	if len(e.system) > 0 {
 		sum := sumAttributes(e.system)
 		out.systemMD5 = hex.EncodeToString(sum[:])
 	}
 	if q.fifo {
-		k := keyOf(m, q.inForce(now))
+		k := dedupKeyOf(m, q.dedupPerGroup(now))
 		if first, ok := q.memory.find(k, now); ok {
 			// A duplicate succeeds but is not stored. It gets the first
 			// message's ID and sequence number (SQS-F-03).
 			out.id, out.seq = string(first.id[:]), first.seq
 			return out, nil
 		}
-		q.stamp(m, e, now)
+		q.setSendTimes(m, e, now)
 		q.add(m, now)
 		q.memory.remember(k, m, now)
 		out.seq = m.uid
 		return out, nil
 	}
-	q.stamp(m, e, now)
+	q.setSendTimes(m, e, now)
 	q.add(m, now)
 	return out, nil
 }
 
-func (q *queue) stamp(m *message, e *entry, now int64) {
+func (q *queue) setSendTimes(m *message, e *entry, now int64) {
 	wait := q.delay
 	if e.delay.set && !q.fifo {
 		wait = seconds(e.delay.n) // SQS-F-16, SQS-F-68
@@ -71,11 +72,11 @@ func (q *queue) stamp(m *message, e *entry, now int64) {
 	m.sentAt, m.enqueuedAt, m.visibleAt = now, now, now+int64(wait)
 }
 
-// check returns an error if the queue must refuse the message (SQS-F-01, -09,
-// -15, -16, -38, -61, -69).
-func (q *queue) check(e *entry, batched bool) *apiError {
+// checkMessage returns an error if the queue must refuse the message (SQS-F-01,
+// -09, -15, -16, -38, -61, -69).
+func (q *queue) checkMessage(e *entry, batched bool) *apiError {
 	if e.body.s == "" {
-		return missing("MessageBody")
+		return missingParameter("MessageBody")
 	}
 	if e.size() > q.maxSize {
 		if batched {
@@ -91,22 +92,22 @@ func (q *queue) check(e *entry, batched bool) *apiError {
 		case d.n < 0 || d.n > 900:
 			return invalidValue(v, "DelaySeconds", "DelaySeconds must be >= 0 and <= 900.")
 		case q.fifo && d.n > 0:
-			return invalidValue(v, "DelaySeconds", wrongFor)
+			return invalidValue(v, "DelaySeconds", wrongQueueTypeText)
 		}
 	}
-	if e.group.set && !identifier(e.group.s) {
+	if e.group.set && !isValidIdentifier(e.group.s) {
 		return badIdentifier("MessageGroupId", e.group.s)
 	}
-	if e.dedup.set && !identifier(e.dedup.s) {
+	if e.dedup.set && !isValidIdentifier(e.dedup.s) {
 		return badIdentifier("MessageDeduplicationId", e.dedup.s)
 	}
 	switch {
 	case q.fifo && !e.group.set:
-		return missing("MessageGroupId")
+		return missingParameter("MessageGroupId")
 	case q.fifo && !e.dedup.set && !q.contentDedup:
 		return noDedup()
 	case !q.fifo && e.dedup.set:
-		return invalidValue(e.dedup.s, "MessageDeduplicationId", wrongFor)
+		return invalidValue(e.dedup.s, "MessageDeduplicationId", wrongQueueTypeText)
 	}
 	return e.checkAttributes()
 }
@@ -126,9 +127,9 @@ func (e *entry) size() int {
 	return n
 }
 
-// identifier reports whether s is a valid group ID, deduplication ID or attempt
-// ID: 1 to 128 letters, digits and ASCII punctuation (SQS-F-01).
-func identifier(s string) bool {
+// isValidIdentifier reports whether s is a valid group ID, deduplication ID or
+// attempt ID: 1 to 128 letters, digits and ASCII punctuation (SQS-F-01).
+func isValidIdentifier(s string) bool {
 	if len(s) < 1 || len(s) > 128 {
 		return false
 	}
@@ -185,9 +186,9 @@ func (a *attribute) check() *apiError {
 	switch {
 	case a.name == "" || len(a.name) > 256:
 		return invalid("Message (user) attribute names must be shorter than 256 Bytes")
-	case !attributeName(a.name):
+	case !isValidAttributeName(a.name):
 		return invalid("Message (user) attributes name can only contain upper and lower score characters, digits, periods, hyphens and underscores. ")
-	case reserved(a.name):
+	case isReservedName(a.name):
 		return invalid("You can't use message attribute names beginning with 'AWS.' or 'Amazon.'. These strings are reserved for internal use. Additionally, they cannot start or end with '.'.")
 	case a.kind == "":
 		return invalid("The message attribute '%s' must contain non-empty message attribute type.", a.name)
@@ -195,7 +196,7 @@ func (a *attribute) check() *apiError {
 		return invalid("Message (user) attribute types must be shorter than 256 Bytes")
 	}
 	base, label, _ := strings.Cut(a.kind, ".")
-	if base != "String" && base != "Number" && base != "Binary" || !attributeName(label) {
+	if base != "String" && base != "Number" && base != "Binary" || !isValidAttributeName(label) {
 		return invalid("The message attribute '%s' has an invalid message attribute type, the set of supported type prefixes is Binary, Number, and String.", a.name)
 	}
 	switch {
@@ -211,10 +212,10 @@ func (a *attribute) check() *apiError {
 	return nil
 }
 
-// attributeName reports whether s has only characters that are valid in an
+// isValidAttributeName reports whether s has only characters that are valid in an
 // attribute name. In addition to the documented ones, SQS accepts Latin letters
 // with diacritics (SQS-F-61).
-func attributeName(s string) bool {
+func isValidAttributeName(s string) bool {
 	for _, r := range s {
 		switch {
 		case 'a' <= r && r <= 'z', 'A' <= r && r <= 'Z', '0' <= r && r <= '9', r == '_', r == '-', r == '.':
@@ -226,7 +227,7 @@ func attributeName(s string) bool {
 	return true
 }
 
-func reserved(name string) bool {
+func isReservedName(name string) bool {
 	fold := strings.ToLower(name[:min(len(name), 7)])
 	return name[0] == '.' || name[len(name)-1] == '.' ||
 		strings.HasPrefix(fold, "aws.") || fold == "amazon."

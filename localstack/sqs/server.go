@@ -137,7 +137,7 @@ func (s *Server) Serve(l net.Listener) error {
 		return l.Close()
 	}
 	defer s.leave()
-	h := &http.Server{Handler: s, ConnContext: s.withCut, ConnState: s.track, ReadHeaderTimeout: time.Minute, ErrorLog: log.New(io.Discard, "", 0)}
+	h := &http.Server{Handler: s, ConnContext: s.withCut, ConnState: s.trackConn, ReadHeaderTimeout: time.Minute, ErrorLog: log.New(io.Discard, "", 0)}
 	s.life.Lock()
 	s.servers[h] = struct{}{}
 	closed := s.closed
@@ -166,9 +166,9 @@ func (s *Server) withCut(ctx context.Context, _ net.Conn) context.Context {
 	return context.WithValue(ctx, cutKey{}, s.cut)
 }
 
-// track maintains s.conns, the open connections that Restart and Close must
+// trackConn maintains s.conns, the open connections that Restart and Close must
 // close.
-func (s *Server) track(c net.Conn, state http.ConnState) {
+func (s *Server) trackConn(c net.Conn, state http.ConnState) {
 	s.life.Lock()
 	defer s.life.Unlock()
 	switch state {
@@ -179,7 +179,7 @@ func (s *Server) track(c net.Conn, state http.ConnState) {
 		}
 	case http.StateClosed, http.StateHijacked:
 		delete(s.conns, c)
-		s.rest()
+		s.signalIfIdleLocked()
 	}
 }
 
@@ -200,11 +200,12 @@ func (s *Server) leave() {
 	s.life.Lock()
 	defer s.life.Unlock()
 	s.active--
-	s.rest()
+	s.signalIfIdleLocked()
 }
 
-// rest closes s.idle if the server is closed and has no requests or connections left.
-func (s *Server) rest() {
+// signalIfIdleLocked closes s.idle if the server is closed and has no requests
+// or connections left.
+func (s *Server) signalIfIdleLocked() {
 	if s.closed && s.active == 0 && len(s.conns) == 0 {
 		select {
 		case <-s.idle:
@@ -242,7 +243,7 @@ func (s *Server) Close(ctx context.Context) error {
 		for c := range s.conns {
 			c.Close()
 		}
-		s.rest()
+		s.signalIfIdleLocked()
 	}
 	servers := maps.Clone(s.servers)
 	s.life.Unlock()

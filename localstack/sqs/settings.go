@@ -41,7 +41,7 @@ type settings struct {
 // after a change were observed to use the old scope (SQS-F-07).
 const scopeLag = time.Minute
 
-func defaults() settings {
+func defaultSettings() settings {
 	return settings{
 		visibility: 30 * time.Second,
 		retention:  4 * 24 * time.Hour,
@@ -51,13 +51,13 @@ func defaults() settings {
 	}
 }
 
-// number is the name and valid range of a numeric queue attribute.
-type number struct {
+// numericAttribute is the name and valid range of a numeric queue attribute.
+type numericAttribute struct {
 	name     string
 	min, max int
 }
 
-var numbers = []number{
+var numericAttributes = []numericAttribute{
 	{"VisibilityTimeout", 0, 43200},             // SQS-F-18
 	{"DelaySeconds", 0, 900},                    // SQS-F-16
 	{"MessageRetentionPeriod", 60, 1209600},     // SQS-F-17
@@ -66,14 +66,14 @@ var numbers = []number{
 	{"KmsDataKeyReusePeriodSeconds", 60, 86400}, // SQS-F-66
 }
 
-// set returns a copy of q's settings with attrs applied, or an error if an
-// attribute is invalid. creating is true for CreateQueue and false for
-// SetQueueAttributes.
-func (s *Server) set(q *queue, attrs []pair, creating bool) (settings, *apiError) {
+// settingsWithLocked returns a copy of q's settings with attrs applied, or an
+// error if an attribute is invalid. creating is true for CreateQueue and false
+// for SetQueueAttributes.
+func (s *Server) settingsWithLocked(q *queue, attrs []pair, creating bool) (settings, *apiError) {
 	set := q.settings
 	now := s.now()
 	for _, a := range attrs {
-		if err := s.setOne(q, &set, a, creating, now); err != nil {
+		if err := s.setAttributeLocked(q, &set, a, creating, now); err != nil {
 			return set, err
 		}
 	}
@@ -81,17 +81,17 @@ func (s *Server) set(q *queue, attrs []pair, creating bool) (settings, *apiError
 		// SQS-F-06
 		return set, invalidValue("perMessageGroupId", "FifoThroughputLimit", "The perMessageGroupId value is allowed only when the value for DeduplicationScope is messageGroup.")
 	}
-	return set, set.encryption(attrs)
+	return set, set.resolveEncryption(attrs)
 }
 
-func (s *Server) setOne(q *queue, set *settings, a pair, creating bool, now int64) *apiError {
-	for _, n := range numbers {
+func (s *Server) setAttributeLocked(q *queue, set *settings, a pair, creating bool, now int64) *apiError {
+	for _, n := range numericAttributes {
 		if n.name == a.key {
 			v, err := strconv.Atoi(a.value)
 			if err != nil || v < n.min || v > n.max {
 				return badAttribute(a.key, "")
 			}
-			set.number(a.key, v)
+			set.setNumber(a.key, v)
 			return nil
 		}
 	}
@@ -115,7 +115,7 @@ func (s *Server) setOne(q *queue, set *settings, a pair, creating bool, now int6
 		}
 		set.contentDedup = truth
 	case "DeduplicationScope":
-		return set.scope(q, a.value, creating, now)
+		return set.setDedupScope(q, a.value, creating, now)
 	case "FifoThroughputLimit":
 		if !q.fifo {
 			return onlyFIFO(a.key)
@@ -130,7 +130,7 @@ func (s *Server) setOne(q *queue, set *settings, a pair, creating bool, now int6
 		}
 		set.policy, set.statements = a.value, parseStatements(a.value)
 	case "RedrivePolicy":
-		return s.setRedrive(q, set, a.value)
+		return s.setRedriveLocked(q, set, a.value)
 	case "RedriveAllowPolicy":
 		return set.setAllow(a.value)
 	case "KmsMasterKeyId":
@@ -146,7 +146,7 @@ func (s *Server) setOne(q *queue, set *settings, a pair, creating bool, now int6
 	return nil
 }
 
-func (set *settings) number(name string, v int) {
+func (set *settings) setNumber(name string, v int) {
 	switch name {
 	case "VisibilityTimeout":
 		set.visibility = seconds(v)
@@ -163,10 +163,10 @@ func (set *settings) number(name string, v int) {
 	}
 }
 
-// encryption keeps the two kinds of server-side encryption exclusive. If attrs
-// enables one kind, it disables the other. If attrs enables both, it returns an
-// error.
-func (set *settings) encryption(attrs []pair) *apiError {
+// resolveEncryption keeps the two kinds of server-side encryption exclusive. If
+// attrs enables one kind, it disables the other. If attrs enables both, it
+// returns an error.
+func (set *settings) resolveEncryption(attrs []pair) *apiError {
 	var kms, managed bool
 	for _, a := range attrs {
 		kms = kms || a.key == "KmsMasterKeyId" && a.value != ""
@@ -201,14 +201,14 @@ func onlyFIFO(name string) *apiError {
 	return e
 }
 
-func (set *settings) scope(q *queue, v string, creating bool, now int64) *apiError {
+func (set *settings) setDedupScope(q *queue, v string, creating bool, now int64) *apiError {
 	if !q.fifo {
 		return onlyFIFO("DeduplicationScope")
 	}
 	if v != "queue" && v != "messageGroup" {
 		return badAttribute("DeduplicationScope", "")
 	}
-	set.scoped = set.inForce(now)
+	set.scoped = set.dedupPerGroup(now)
 	set.wanted, set.wantedAt = v == "messageGroup", now+int64(scopeLag)
 	if creating {
 		set.scoped = set.wanted
@@ -216,18 +216,19 @@ func (set *settings) scope(q *queue, v string, creating bool, now int64) *apiErr
 	return nil
 }
 
-// inForce reports whether the deduplication scope at time now is messageGroup.
-func (set *settings) inForce(now int64) bool {
+// dedupPerGroup reports whether the deduplication scope at time now is
+// messageGroup.
+func (set *settings) dedupPerGroup(now int64) bool {
 	if now >= set.wantedAt {
 		return set.wanted
 	}
 	return set.scoped
 }
 
-// setRedrive validates a RedrivePolicy and stores it in set (SQS-F-34). The
+// setRedriveLocked validates a RedrivePolicy and stores it in set (SQS-F-34). The
 // dead-letter queue must exist, must be of the same type as q, and must allow q
 // as a source.
-func (s *Server) setRedrive(q *queue, set *settings, v string) *apiError {
+func (s *Server) setRedriveLocked(q *queue, set *settings, v string) *apiError {
 	if v == "" {
 		set.redrive, set.target, set.maxReceives = "", "", 0
 		return nil
@@ -252,7 +253,7 @@ func (s *Server) setRedrive(q *queue, set *settings, v string) *apiError {
 	if !strings.HasPrefix(*p.Target, "arn:") || strings.Count(*p.Target, ":") != 5 {
 		return bad("Dead letter target ARN is not valid.")
 	}
-	dlq := s.byARN(*p.Target)
+	dlq := s.queueByARNLocked(*p.Target)
 	switch {
 	case dlq == nil && *p.Target != q.arn:
 		e := bad("Dead letter target does not exist.")
@@ -318,10 +319,10 @@ func (set *settings) setAllow(v string) *apiError {
 	return nil
 }
 
-// readable calls yield with each attribute of the queue, in the order of a
+// eachAttribute calls yield with each attribute of the queue, in the order of a
 // GetQueueAttributes response. It omits attributes that have no value
 // (SQS-F-66).
-func (q *queue) readable(yield func(name, value string)) {
+func (q *queue) eachAttribute(yield func(name, value string)) {
 	n := func(name string, v int) { yield(name, strconv.Itoa(v)) }
 	sec := func(name string, d time.Duration) { n(name, int(d/time.Second)) }
 	opt := func(name, v string) {
@@ -330,7 +331,7 @@ func (q *queue) readable(yield func(name, value string)) {
 		}
 	}
 	yield("QueueArn", q.arn)
-	n("ApproximateNumberOfMessages", q.visible())
+	n("ApproximateNumberOfMessages", q.visibleCount())
 	n("ApproximateNumberOfMessagesNotVisible", q.nInFlight)
 	n("ApproximateNumberOfMessagesDelayed", q.nDelayed)
 	n("CreatedTimestamp", int(q.created/int64(time.Second)))

@@ -22,9 +22,9 @@ const (
 // queryOperations maps each supported SNS and STS action to its handler. The
 // caller of a handler must hold the server's lock.
 var queryOperations = map[string]func(*Server, *request) (elements, *apiError){
-	"CreateTopic":               (*Server).createTopic,
-	"DeleteTopic":               (*Server).deleteTopic,
-	"ListTopics":                (*Server).listTopics,
+	"CreateTopic":               (*Server).createTopicLocked,
+	"DeleteTopic":               (*Server).deleteTopicLocked,
+	"ListTopics":                (*Server).listTopicsLocked,
 	"GetTopicAttributes":        onTopic((*topic).getAttributes),
 	"SetTopicAttributes":        onTopic((*topic).setAttribute),
 	"TagResource":               onTopic((*topic).tag),
@@ -32,10 +32,10 @@ var queryOperations = map[string]func(*Server, *request) (elements, *apiError){
 	"ListTagsForResource":       onTopic((*topic).listTags),
 	"Subscribe":                 onTopic((*topic).subscribe),
 	"ListSubscriptionsByTopic":  onTopic((*topic).listSubscriptions),
-	"ListSubscriptions":         (*Server).listSubscriptions,
-	"Unsubscribe":               (*Server).unsubscribe,
-	"GetSubscriptionAttributes": (*Server).getSubscriptionAttributes,
-	"SetSubscriptionAttributes": (*Server).setSubscriptionAttribute,
+	"ListSubscriptions":         (*Server).listSubscriptionsLocked,
+	"Unsubscribe":               (*Server).unsubscribeLocked,
+	"GetSubscriptionAttributes": (*Server).getSubscriptionAttributesLocked,
+	"SetSubscriptionAttributes": (*Server).setSubscriptionAttributeLocked,
 	"Publish":                   onTopic((*topic).publishOne),
 	"PublishBatch":              onTopic((*topic).publishBatch),
 	"GetCallerIdentity":         (*Server).getCallerIdentity,
@@ -57,8 +57,8 @@ func (r *request) topicARN() string {
 	return cmp.Or(r.form.Get("TopicArn"), r.form.Get("TargetArn"), r.form.Get("ResourceArn"))
 }
 
-// class returns the request's operation class, by which faults select it.
-func (r *request) class() fault.Op {
+// opClass returns the request's operation class, by which faults select it.
+func (r *request) opClass() fault.Op {
 	switch {
 	case r.form == nil:
 		return operations[r.op]
@@ -71,7 +71,7 @@ func (r *request) class() fault.Op {
 // batchSize returns the number of entries of a batch request, or zero for another request.
 func (r *request) batchSize() int {
 	if r.op == "PublishBatch" {
-		return len(members(r.form, "PublishBatchRequestEntries.member"))
+		return len(formMembers(r.form, "PublishBatchRequestEntries.member"))
 	}
 	return len(r.entries)
 }
@@ -86,15 +86,15 @@ func listingPage(r *request, name string, items elements) (elements, *apiError) 
 		return nil, badParameter("NextToken")
 	}
 	if items = items[min(first, len(items)):]; len(items) <= snsPageSize {
-		return parent(name, items), nil
+		return parentElement(name, items), nil
 	}
-	return append(parent(name, items[:snsPageSize]), fields("NextToken", itoa(first+snsPageSize))...), nil
+	return append(parentElement(name, items[:snsPageSize]), textElements("NextToken", itoa(first+snsPageSize))...), nil
 }
 
-// members returns the items of a list or map parameter, which the form encodes
-// as PREFIX.1.NAME, PREFIX.2.NAME and so on. Each item maps NAME to its value.
-// If an item is a single value, its NAME is "".
-func members(form url.Values, prefix string) (items []url.Values) {
+// formMembers returns the items of a list or map parameter, which the form
+// encodes as PREFIX.1.NAME, PREFIX.2.NAME and so on. Each item maps NAME to its
+// value. If an item is a single value, its NAME is "".
+func formMembers(form url.Values, prefix string) (items []url.Values) {
 	byNumber := map[string]url.Values{}
 	for key, values := range form {
 		if rest, ok := strings.CutPrefix(key, prefix+"."); ok {
@@ -114,7 +114,7 @@ func members(form url.Values, prefix string) (items []url.Values) {
 // requestedAttributes returns the Attributes map of a request.
 func requestedAttributes(form url.Values) map[string]string {
 	attrs := map[string]string{}
-	for _, e := range members(form, "Attributes.entry") {
+	for _, e := range formMembers(form, "Attributes.entry") {
 		attrs[e.Get("key")] = e.Get("value")
 	}
 	return attrs
@@ -129,13 +129,13 @@ type element struct {
 
 type elements []element
 
-func parent(name string, children elements) elements {
+func parentElement(name string, children elements) elements {
 	return elements{{XMLName: xml.Name{Local: name}, Children: children}}
 }
 
-// fields returns one text element for each name and text in pairs, which
+// textElements returns one text element for each name and text in pairs, which
 // alternate.
-func fields(pairs ...string) (es elements) {
+func textElements(pairs ...string) (es elements) {
 	for pair := range slices.Chunk(pairs, 2) {
 		es = append(es, element{XMLName: xml.Name{Local: pair[0]}, Text: pair[1]})
 	}
@@ -145,9 +145,9 @@ func fields(pairs ...string) (es elements) {
 func attributesElement(attrs map[string]string) elements {
 	var entries elements
 	for _, a := range sortedPairs(attrs) {
-		entries = append(entries, parent("entry", fields("key", a.key, "value", a.value))...)
+		entries = append(entries, parentElement("entry", textElements("key", a.key, "value", a.value))...)
 	}
-	return parent("Attributes", entries)
+	return parentElement("Attributes", entries)
 }
 
 func appendXML(b []byte, root string, children elements) []byte {
@@ -176,34 +176,34 @@ func (s *Server) applyQuery(c *call, r *request, b []byte) ([]byte, *apiError) {
 	if err != nil {
 		return b, err
 	}
-	return appendXML(b, r.op+"Response", append(parent(r.op+"Result", result), parent("ResponseMetadata", fields("RequestId", newID()))...)), nil
+	return appendXML(b, r.op+"Response", append(parentElement(r.op+"Result", result), parentElement("ResponseMetadata", textElements("RequestId", newID()))...)), nil
 }
 
 // snsCodes maps SQS error codes to their SNS equivalents. Code that both
 // services share, such as fault injection, returns the SQS form.
 var snsCodes = map[string]apiError{
-	"AccessDenied":              {status: http.StatusForbidden, code: "AuthorizationError"},
-	"RequestThrottled":          {status: http.StatusTooManyRequests, code: "Throttled"},
-	"ThrottlingException":       {status: http.StatusTooManyRequests, code: "Throttled"},
-	"InvalidParameterValue":     {status: http.StatusBadRequest, code: "InvalidParameter"},
-	legacy + "NonExistentQueue": {status: http.StatusNotFound, code: "NotFound"},
+	"AccessDenied":                        {status: http.StatusForbidden, code: "AuthorizationError"},
+	"RequestThrottled":                    {status: http.StatusTooManyRequests, code: "Throttled"},
+	"ThrottlingException":                 {status: http.StatusTooManyRequests, code: "Throttled"},
+	"InvalidParameterValue":               {status: http.StatusBadRequest, code: "InvalidParameter"},
+	legacyCodePrefix + "NonExistentQueue": {status: http.StatusNotFound, code: "NotFound"},
 }
 
 func (e *apiError) forSNS() *apiError {
 	if own, ok := snsCodes[e.code]; ok {
 		return &apiError{status: own.status, code: own.code, msg: e.msg}
 	}
-	return &apiError{status: e.status, code: strings.TrimPrefix(e.code, legacy), msg: e.msg}
+	return &apiError{status: e.status, code: strings.TrimPrefix(e.code, legacyCodePrefix), msg: e.msg}
 }
 
 func appendQueryError(b []byte, e *apiError) (status int, _ []byte) {
 	e = e.forSNS()
-	cause := parent("Error", fields("Type", choose(e.sender(), "Sender", "Receiver"), "Code", e.code, "Message", e.msg))
-	return e.status, appendXML(b, "ErrorResponse", append(cause, fields("RequestId", newID())...))
+	cause := parentElement("Error", textElements("Type", choose(e.isSenderFault(), "Sender", "Receiver"), "Code", e.code, "Message", e.msg))
+	return e.status, appendXML(b, "ErrorResponse", append(cause, textElements("RequestId", newID())...))
 }
 
 func snsError(status int, code, format string, args ...any) *apiError {
-	return failure(status, "", code, format, args...)
+	return newAPIError(status, "", code, format, args...)
 }
 
 func badParameter(format string, args ...any) *apiError {

@@ -202,7 +202,7 @@ func parseAnythingBut(operand any) (func(any) bool, error) {
 		match, err := parseMatch(object)
 		return func(v any) bool { return !match(v) }, err
 	}
-	excluded := list(operand)
+	excluded := asList(operand)
 	if len(excluded) == 0 || slices.ContainsFunc(excluded, func(v any) bool { return !isStringOrNumber(v) }) {
 		return nil, errors.New("anything-but needs strings or numbers")
 	}

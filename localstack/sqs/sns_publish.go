@@ -21,14 +21,14 @@ type notification struct {
 	err     *apiError // set if the parameters are invalid
 }
 
-func optional(form url.Values, name string) text {
+func optionalParam(form url.Values, name string) text {
 	return text{s: form.Get(name), set: form.Has(name), escaped: true}
 }
 
 // readNotification reads the parameters of Publish, or of one entry of PublishBatch.
 func readNotification(form url.Values) *notification {
-	n := &notification{subject: form.Get("Subject"), entry: entry{id: optional(form, "Id"), body: optional(form, "Message"),
-		group: optional(form, "MessageGroupId"), dedup: optional(form, "MessageDeduplicationId")}}
+	n := &notification{subject: form.Get("Subject"), entry: entry{id: optionalParam(form, "Id"), body: optionalParam(form, "Message"),
+		group: optionalParam(form, "MessageGroupId"), dedup: optionalParam(form, "MessageDeduplicationId")}}
 	if form.Has("Subject") && !validSubject(n.subject) {
 		n.err = badParameter("Subject")
 	}
@@ -42,7 +42,7 @@ func readNotification(form url.Values) *notification {
 		forQueues, _ := byProtocol["sqs"].(string)
 		n.body.s = cmp.Or(forQueues, fallback)
 	}
-	for _, m := range members(form, "MessageAttributes.entry") {
+	for _, m := range formMembers(form, "MessageAttributes.entry") {
 		a := attribute{name: m.Get("Name"), kind: m.Get("Value.DataType"), value: m.Get("Value.StringValue"), set: true}
 		if a.binary = m.Has("Value.BinaryValue"); a.binary {
 			value, _ := base64.StdEncoding.DecodeString(m.Get("Value.BinaryValue")) // invalid base64 may give an empty value, which check refuses
@@ -80,9 +80,9 @@ func (t *topic) check(n *notification) *apiError {
 		return badParameter("Empty message")
 	case n.size() > t.maxSize():
 		return badParameter("Message too long")
-	case n.group.set && !identifier(n.group.s), t.fifo && !n.group.set:
+	case n.group.set && !isValidIdentifier(n.group.s), t.fifo && !n.group.set:
 		return badParameter("MessageGroupId Reason: a FIFO topic needs one, of 1 to 128 letters, digits and punctuation")
-	case n.dedup.set && (!t.fifo || !identifier(n.dedup.s)):
+	case n.dedup.set && (!t.fifo || !isValidIdentifier(n.dedup.s)):
 		return badParameter("MessageDeduplicationId Reason: only a FIFO topic takes one, of 1 to 128 letters, digits and punctuation")
 	case t.fifo && !n.dedup.set && t.attrs["ContentBasedDeduplication"] != "true":
 		return badParameter("The topic should either have ContentBasedDeduplication enabled or MessageDeduplicationId provided explicitly")
@@ -92,12 +92,12 @@ func (t *topic) check(n *notification) *apiError {
 
 // publish delivers a valid message to each subscription, unless it is a duplicate.
 func (t *topic) publish(n *notification, trace string) elements {
-	n.prepare(trace)
+	n.buildMessage(trace)
 	now, m, sequence := t.server.now(), n.message, ""
 	if t.fifo {
-		key := keyOf(m, t.groupScope())
+		key := dedupKeyOf(m, t.groupScope())
 		if first, ok := t.memory.find(key, now); ok {
-			return fields("MessageId", string(first.id[:]), "SequenceNumber", string(appendSequence(nil, first.seq)))
+			return textElements("MessageId", string(first.id[:]), "SequenceNumber", string(appendSequence(nil, first.seq)))
 		}
 		t.sequence++
 		m.uid, sequence = t.sequence, string(appendSequence(nil, t.sequence))
@@ -107,9 +107,9 @@ func (t *topic) publish(n *notification, trace string) elements {
 		sub.deliver(n, sequence, now)
 	}
 	if t.fifo {
-		return fields("MessageId", m.id, "SequenceNumber", sequence)
+		return textElements("MessageId", m.id, "SequenceNumber", sequence)
 	}
-	return fields("MessageId", m.id)
+	return textElements("MessageId", m.id)
 }
 
 // deliver sends a message that passes the filter to the subscription's queue. If the queue
@@ -135,8 +135,8 @@ func (sub *subscription) accepts(n *notification) bool {
 // sendTo reports whether the queue with this ARN stored the message.
 func (sub *subscription) sendTo(arn string, n *notification, sequence string, now int64) bool {
 	s := sub.topic.server
-	q := s.byARN(arn)
-	if q == nil || s.queuePolicies && !q.admits(sub.topic.arn) {
+	q := s.queueByARNLocked(arn)
+	if q == nil || s.queuePolicies && !q.acceptsTopic(sub.topic.arn) {
 		return false
 	}
 	e := n.entry
@@ -148,10 +148,10 @@ func (sub *subscription) sendTo(arn string, n *notification, sequence string, no
 	if !sub.raw {
 		e.body.s, e.attrs, e.nattrs = sub.envelope(n, sequence, now), nil, 0
 	}
-	e.prepare(n.message.trace)
-	q.tick(now)
-	_, err := s.send(q, &e, false, now)
-	q.after(now)
+	e.buildMessage(n.message.trace)
+	q.applyTimeouts(now)
+	_, err := s.sendLocked(q, &e, false, now)
+	q.notifyWaiters(now)
 	return err == nil
 }
 
@@ -197,7 +197,7 @@ func (t *topic) publishOne(r *request) (elements, *apiError) {
 func (t *topic) publishBatch(r *request) (elements, *apiError) {
 	var batch []*notification
 	size := 0
-	for _, form := range members(r.form, "PublishBatchRequestEntries.member") {
+	for _, form := range formMembers(r.form, "PublishBatchRequestEntries.member") {
 		n := readNotification(form)
 		batch, r.entries, size = append(batch, n), append(r.entries, entry{id: n.id}), size+n.size()
 	}
@@ -217,11 +217,11 @@ func (t *topic) publishBatch(r *request) (elements, *apiError) {
 	for i, n := range batch {
 		if err := r.injected[i]; err != nil {
 			err = err.forSNS()
-			failed = append(failed, parent("member", fields("Id", n.id.s, "Code", err.code, "Message", err.msg, "SenderFault", strconv.FormatBool(err.sender())))...)
+			failed = append(failed, parentElement("member", textElements("Id", n.id.s, "Code", err.code, "Message", err.msg, "SenderFault", strconv.FormatBool(err.isSenderFault())))...)
 		} else {
-			successful = append(successful, parent("member", append(fields("Id", n.id.s), t.publish(n, r.trace)...))...)
+			successful = append(successful, parentElement("member", append(textElements("Id", n.id.s), t.publish(n, r.trace)...))...)
 		}
 	}
 	r.done = len(successful)
-	return append(parent("Successful", successful), parent("Failed", failed)...), nil
+	return append(parentElement("Successful", successful), parentElement("Failed", failed)...), nil
 }

@@ -122,18 +122,18 @@ func (t *topic) subscribe(r *request) (elements, *apiError) {
 	i := slices.IndexFunc(t.subscriptions, func(old *subscription) bool { return old.queue == sub.queue })
 	if i < 0 {
 		t.subscriptions = append(t.subscriptions, sub)
-		return fields("SubscriptionArn", sub.arn), nil
+		return textElements("SubscriptionArn", sub.arn), nil
 	}
 	old := t.subscriptions[i]
 	if changed, err := old.with(attrs); err != nil || !maps.Equal(changed.attributes(), old.attributes()) {
 		return nil, badParameter("Attributes Reason: Subscription already exists with different attributes")
 	}
-	return fields("SubscriptionArn", old.arn), nil
+	return textElements("SubscriptionArn", old.arn), nil
 }
 
-// describe returns the subscription's fields in a ListSubscriptions response,
-// as alternating names and values.
-func (sub *subscription) describe() []string {
+// listingFields returns the subscription's fields in a ListSubscriptions
+// response, as alternating names and values.
+func (sub *subscription) listingFields() []string {
 	return []string{"SubscriptionArn", sub.arn, "TopicArn", sub.topic.arn, "Owner", sub.topic.scope.account, "Protocol", "sqs", "Endpoint", sub.queue}
 }
 
@@ -141,7 +141,7 @@ func listSubscriptionsOf(r *request, topics ...*topic) (elements, *apiError) {
 	var subs elements
 	for _, t := range topics {
 		for _, sub := range t.subscriptions {
-			subs = append(subs, parent("member", fields(sub.describe()...))...)
+			subs = append(subs, parentElement("member", textElements(sub.listingFields()...))...)
 		}
 	}
 	return listingPage(r, "Subscriptions", subs)
@@ -149,12 +149,12 @@ func listSubscriptionsOf(r *request, topics ...*topic) (elements, *apiError) {
 
 func (t *topic) listSubscriptions(r *request) (elements, *apiError) { return listSubscriptionsOf(r, t) }
 
-func (s *Server) listSubscriptions(r *request) (elements, *apiError) {
-	return listSubscriptionsOf(r, s.topicsIn(r.scope)...)
+func (s *Server) listSubscriptionsLocked(r *request) (elements, *apiError) {
+	return listSubscriptionsOf(r, s.topicsInLocked(r.scope)...)
 }
 
-// subscriptionOf returns the subscription that a request names.
-func (s *Server) subscriptionOf(r *request) (*subscription, *apiError) {
+// subscriptionOfLocked returns the subscription that a request names.
+func (s *Server) subscriptionOfLocked(r *request) (*subscription, *apiError) {
 	arn := r.form.Get("SubscriptionArn")
 	if strings.Count(arn, ":") != 6 {
 		return nil, badParameter("SubscriptionArn Reason: want a topic's ARN and a subscription ID")
@@ -167,9 +167,10 @@ func (s *Server) subscriptionOf(r *request) (*subscription, *apiError) {
 	return nil, snsError(http.StatusNotFound, "NotFound", "Subscription does not exist")
 }
 
-// unsubscribe deletes a subscription. A missing subscription is not an error.
-func (s *Server) unsubscribe(r *request) (elements, *apiError) {
-	sub, err := s.subscriptionOf(r)
+// unsubscribeLocked deletes a subscription. A missing subscription is not an
+// error.
+func (s *Server) unsubscribeLocked(r *request) (elements, *apiError) {
+	sub, err := s.subscriptionOfLocked(r)
 	if err == nil {
 		sub.topic.subscriptions = slices.DeleteFunc(sub.topic.subscriptions, func(other *subscription) bool { return other == sub })
 	} else if err.status != http.StatusNotFound {
@@ -178,21 +179,21 @@ func (s *Server) unsubscribe(r *request) (elements, *apiError) {
 	return nil, nil
 }
 
-func (s *Server) getSubscriptionAttributes(r *request) (elements, *apiError) {
-	sub, err := s.subscriptionOf(r)
+func (s *Server) getSubscriptionAttributesLocked(r *request) (elements, *apiError) {
+	sub, err := s.subscriptionOfLocked(r)
 	if err != nil {
 		return nil, err
 	}
 	attrs := sub.attributes()
 	attrs["PendingConfirmation"], attrs["ConfirmationWasAuthenticated"], attrs["SubscriptionPrincipal"] = "false", "true", sub.principal
-	for pair := range slices.Chunk(sub.describe(), 2) {
+	for pair := range slices.Chunk(sub.listingFields(), 2) {
 		attrs[pair[0]] = pair[1]
 	}
 	return attributesElement(attrs), nil
 }
 
-func (s *Server) setSubscriptionAttribute(r *request) (elements, *apiError) {
-	sub, err := s.subscriptionOf(r)
+func (s *Server) setSubscriptionAttributeLocked(r *request) (elements, *apiError) {
+	sub, err := s.subscriptionOfLocked(r)
 	if err != nil {
 		return nil, err
 	}

@@ -46,13 +46,13 @@ func onTopic(op func(*topic, *request) (elements, *apiError)) func(*Server, *req
 	}
 }
 
-// createTopic creates a topic. If the topic already exists with the same
+// createTopicLocked creates a topic. If the topic already exists with the same
 // attributes and tags, it returns that topic's ARN (SQS-F-600).
-func (s *Server) createTopic(r *request) (elements, *apiError) {
+func (s *Server) createTopicLocked(r *request) (elements, *apiError) {
 	name, attrs := r.form.Get("Name"), requestedAttributes(r.form)
 	fifo, _ := parseBool(attrs["FifoTopic"])
 	delete(attrs, "FifoTopic")
-	if base, suffix := strings.CutSuffix(name, ".fifo"); suffix != fifo || !queueName(base) || len(name) > 256 {
+	if base, suffix := strings.CutSuffix(name, ".fifo"); suffix != fifo || !isValidName(base) || len(name) > 256 {
 		return nil, badParameter("Topic Name: want 1 to 256 letters, digits, hyphens and underscores, and .fifo at the end of a FIFO topic's")
 	}
 	t := &topic{server: s, scope: r.scope, arn: r.scope.arn("sns", name), fifo: fifo, attrs: map[string]string{}, tags: map[string]string{}}
@@ -66,13 +66,13 @@ func (s *Server) createTopic(r *request) (elements, *apiError) {
 	}
 	if old := s.topics[t.arn]; old == nil {
 		s.topics[t.arn] = t
-	} else if !contains(old.attributes(), t.attrs) || !contains(old.tags, t.tags) {
+	} else if !containsAll(old.attributes(), t.attrs) || !containsAll(old.tags, t.tags) {
 		return nil, badParameter("Attributes Reason: Topic already exists with different attributes or tags")
 	}
-	return fields("TopicArn", t.arn), nil
+	return textElements("TopicArn", t.arn), nil
 }
 
-func contains(all, part map[string]string) bool {
+func containsAll(all, part map[string]string) bool {
 	for key, value := range part {
 		if all[key] != value {
 			return false
@@ -136,9 +136,9 @@ func (t *topic) setAttribute(r *request) (elements, *apiError) {
 	return nil, t.set(r.form.Get("AttributeName"), r.form.Get("AttributeValue"))
 }
 
-// deleteTopic deletes a topic and its subscriptions. A missing topic is not an
-// error.
-func (s *Server) deleteTopic(r *request) (elements, *apiError) {
+// deleteTopicLocked deletes a topic and its subscriptions. A missing topic is
+// not an error.
+func (s *Server) deleteTopicLocked(r *request) (elements, *apiError) {
 	if !r.scope.hasTopicARN(r.topicARN()) {
 		return nil, badParameter("TopicArn")
 	}
@@ -146,8 +146,8 @@ func (s *Server) deleteTopic(r *request) (elements, *apiError) {
 	return nil, nil
 }
 
-// topicsIn returns the topics of a scope, sorted by name.
-func (s *Server) topicsIn(c scope) (topics []*topic) {
+// topicsInLocked returns the topics of a scope, sorted by name.
+func (s *Server) topicsInLocked(c scope) (topics []*topic) {
 	for _, arn := range slices.Sorted(maps.Keys(s.topics)) {
 		if t := s.topics[arn]; t.scope == c {
 			topics = append(topics, t)
@@ -156,17 +156,17 @@ func (s *Server) topicsIn(c scope) (topics []*topic) {
 	return topics
 }
 
-func (s *Server) listTopics(r *request) (elements, *apiError) {
+func (s *Server) listTopicsLocked(r *request) (elements, *apiError) {
 	var topics elements
-	for _, t := range s.topicsIn(r.scope) {
-		topics = append(topics, parent("member", fields("TopicArn", t.arn))...)
+	for _, t := range s.topicsInLocked(r.scope) {
+		topics = append(topics, parentElement("member", textElements("TopicArn", t.arn))...)
 	}
 	return listingPage(r, "Topics", topics)
 }
 
 func (t *topic) tag(r *request) (elements, *apiError) {
 	tags, seen := maps.Clone(t.tags), map[string]bool{}
-	for _, tag := range members(r.form, "Tags.member") {
+	for _, tag := range formMembers(r.form, "Tags.member") {
 		key := tag.Get("Key")
 		if seen[key] {
 			return nil, badParameter("Duplicated keys are not allowed.")
@@ -181,7 +181,7 @@ func (t *topic) tag(r *request) (elements, *apiError) {
 }
 
 func (t *topic) untag(r *request) (elements, *apiError) {
-	for _, key := range members(r.form, "TagKeys.member") {
+	for _, key := range formMembers(r.form, "TagKeys.member") {
 		delete(t.tags, key.Get(""))
 	}
 	return nil, nil
@@ -190,7 +190,7 @@ func (t *topic) untag(r *request) (elements, *apiError) {
 func (t *topic) listTags(*request) (elements, *apiError) {
 	var tags elements
 	for _, tag := range sortedPairs(t.tags) {
-		tags = append(tags, parent("member", fields("Key", tag.key, "Value", tag.value))...)
+		tags = append(tags, parentElement("member", textElements("Key", tag.key, "Value", tag.value))...)
 	}
-	return parent("Tags", tags), nil
+	return parentElement("Tags", tags), nil
 }

@@ -21,7 +21,7 @@ const (
 
 func (*Server) getCallerIdentity(r *request) (elements, *apiError) {
 	account := r.scope.account
-	return fields("Account", account, "UserId", account, "Arn", r.scope.principal()), nil
+	return textElements("Account", account, "UserId", account, "Arn", r.scope.principal()), nil
 }
 
 // assumeRole issues temporary credentials for the role's account. Every role exists, and
@@ -37,10 +37,10 @@ func (s *Server) assumeRole(r *request) (elements, *apiError) {
 	}
 	account, session := role[4], r.form.Get("RoleSessionName")
 	expiry := s.clock.Now().Unix() + seconds
-	credentials := fields("AccessKeyId", cmp.Or(s.accessKey, account), "SecretAccessKey", "onceline",
+	credentials := textElements("AccessKeyId", cmp.Or(s.accessKey, account), "SecretAccessKey", "onceline",
 		"SessionToken", sessionPrefix+strconv.FormatInt(expiry, 10), "Expiration", time.Unix(expiry, 0).UTC().Format(time.RFC3339))
-	user := fields("AssumedRoleId", account+":"+session, "Arn", "arn:"+role[1]+":sts::"+account+":assumed-"+role[5]+"/"+session)
-	return append(parent("Credentials", credentials), parent("AssumedRoleUser", user)...), nil
+	user := textElements("AssumedRoleId", account+":"+session, "Arn", "arn:"+role[1]+":sts::"+account+":assumed-"+role[5]+"/"+session)
+	return append(parentElement("Credentials", credentials), parentElement("AssumedRoleUser", user)...), nil
 }
 
 // checkSession refuses a session token that the emulator issued and that has expired
@@ -48,7 +48,7 @@ func (s *Server) assumeRole(r *request) (elements, *apiError) {
 func (s *Server) checkSession(token string) *apiError {
 	until, issued := strings.CutPrefix(token, sessionPrefix)
 	if expiry, _ := strconv.ParseInt(until, 10, 64); issued && s.clock.Now().Unix() >= expiry {
-		return failure(http.StatusForbidden, coral+"ExpiredTokenException", "ExpiredToken", "The security token included in the request is expired")
+		return newAPIError(http.StatusForbidden, commonShapePrefix+"ExpiredTokenException", "ExpiredToken", "The security token included in the request is expired")
 	}
 	return nil
 }

@@ -10,28 +10,28 @@ type waiter struct {
 	expired bool // WaitTimeSeconds has passed
 }
 
-func (w *waiter) rouse() {
+func (w *waiter) signal() {
 	if !w.woken {
 		w.woken = true
 		w.wake <- struct{}{}
 	}
 }
 
-// join adds a long poll to the end of the queue's waiters.
-func (q *queue) join() *waiter {
+// addWaiter adds a long poll to the end of the queue's waiters.
+func (q *queue) addWaiter() *waiter {
 	w := &waiter{wake: make(chan struct{}, 1)}
 	q.waiters = append(q.waiters, w)
 	return w
 }
 
-// rest lets the waiter be woken again. The waiter keeps its position among the
-// queue's waiters.
-func (w *waiter) rest() { w.woken = false }
+// clearWoken lets the waiter be woken again. The waiter keeps its position
+// among the queue's waiters.
+func (w *waiter) clearWoken() { w.woken = false }
 
-// leave removes a long poll from the queue's waiters. If the poll was woken but
-// took no messages, the caller must then call notifyWaiters, so that the next
-// poll is woken instead.
-func (q *queue) leave(w *waiter) {
+// removeWaiter removes a long poll from the queue's waiters. If the poll was
+// woken but took no messages, the caller must then call notifyWaiters, so that
+// the next poll is woken instead.
+func (q *queue) removeWaiter(w *waiter) {
 	for i, o := range q.waiters {
 		if o == w {
 			copy(q.waiters[i:], q.waiters[i+1:])
@@ -42,11 +42,11 @@ func (q *queue) leave(w *waiter) {
 	}
 }
 
-// after must be called after each change to the queue. If a message is
+// notifyWaiters must be called after each change to the queue. If a message is
 // receivable, it wakes the first sleeping long poll. While any poll waits, it
 // also keeps a timer set for the time when the next hidden message becomes
 // visible (SQS-F-42).
-func (q *queue) after(now int64) {
+func (q *queue) notifyWaiters(now int64) {
 	if len(q.waiters) == 0 {
 		if q.alarm != nil {
 			q.alarm.Stop()
@@ -54,10 +54,10 @@ func (q *queue) after(now int64) {
 		}
 		return
 	}
-	if q.available() {
+	if q.hasReceivable() {
 		for _, w := range q.waiters {
 			if !w.woken {
-				w.rouse()
+				w.signal()
 				break
 			}
 		}
@@ -72,17 +72,17 @@ func (q *queue) after(now int64) {
 		q.alarm.Stop()
 	}
 	q.alarmAt = next.visibleAt
-	q.alarm = q.server.clock.AfterFunc(time.Duration(next.visibleAt-now), q.ring)
+	q.alarm = q.server.clock.AfterFunc(time.Duration(next.visibleAt-now), q.onAlarm)
 }
 
-// ring is the callback of the queue's timer. Unlike the other methods of queue,
-// it takes the server's lock itself.
-func (q *queue) ring() {
+// onAlarm is the callback of the queue's timer. Unlike the other methods of
+// queue, it takes the server's lock itself.
+func (q *queue) onAlarm() {
 	s := q.server
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	q.alarm = nil
 	now := s.now()
-	q.tick(now)
-	q.after(now)
+	q.applyTimeouts(now)
+	q.notifyWaiters(now)
 }

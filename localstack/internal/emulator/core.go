@@ -215,7 +215,7 @@ func (e *Core) Restart(ctx context.Context) error {
 	e.Each((*proxy.Proxy).Pause)
 	err := e.Backend.Stop(ctx)
 	e.Disconnect()
-	return e.again(ctx, "restart", err, nil)
+	return e.startAgainLocked(ctx, "restart", err, nil)
 }
 
 // Kill crashes the broker, and restarts it from the data that the crash left.
@@ -228,13 +228,13 @@ func (e *Core) Kill(ctx context.Context) error {
 	if k, ok := e.Backend.(Killer); ok {
 		err := k.Kill(ctx)
 		e.Disconnect()
-		return e.again(ctx, "kill", err, nil)
+		return e.startAgainLocked(ctx, "kill", err, nil)
 	}
 	// Simulate a crash by restarting from a copy of the data directory. Freeze the
 	// connections first, or the broker could confirm a publish that the copy lacks. Then
 	// disconnect the frozen clients.
 	thawed := e.freezeForKill()
-	copied, err := copyAside(e.Dir)
+	copied, err := snapshotDir(e.Dir)
 	e.Disconnect()
 	thawed()
 	err = errors.Join(err, e.Backend.Stop(ctx))
@@ -244,7 +244,7 @@ func (e *Core) Kill(ctx context.Context) error {
 	case copied != "":
 		err = errors.Join(err, os.RemoveAll(copied))
 	}
-	return e.again(ctx, "kill", err, nil)
+	return e.startAgainLocked(ctx, "kill", err, nil)
 }
 
 // Reset stops the broker, deletes its data and faults, and starts it again. If
@@ -273,7 +273,7 @@ func (e *Core) Reset(ctx context.Context, forget func()) error {
 	if e.setupFaults != nil {
 		e.setupFaults(&e.Faults)
 	}
-	return e.again(ctx, "reset", err, e.Setup)
+	return e.startAgainLocked(ctx, "reset", err, e.Setup)
 }
 
 // SetupFaults calls f with the broker's fault set now, and again after each
@@ -301,11 +301,11 @@ func (e *Core) freezeForKill() (thaw func()) {
 	}
 }
 
-// again starts the backend after a stop, calls setup if it is not nil, and
-// admits clients. err is the result of the stop. If the stop or a later step
-// failed, it marks the emulator as broken. what names the operation in the
-// error.
-func (e *Core) again(ctx context.Context, what string, err error, setup func(context.Context) error) error {
+// startAgainLocked starts the backend after a stop, calls setup if it is not
+// nil, and admits clients. err is the result of the stop. If the stop or a
+// later step failed, it marks the emulator as broken. what names the operation
+// in the error.
+func (e *Core) startAgainLocked(ctx context.Context, what string, err error, setup func(context.Context) error) error {
 	if err == nil {
 		err = e.startBackend(ctx)
 	}

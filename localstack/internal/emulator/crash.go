@@ -6,12 +6,12 @@ import (
 	"path/filepath"
 )
 
-// copyAside copies a directory that a running broker uses to a new sibling
+// snapshotDir copies a directory that a running broker uses to a new sibling
 // directory, and returns that directory. It skips files that are deleted during
 // the copy. It reads all small files before it writes any, to capture them as
 // early as possible: the files that a broker writes with a delay are usually
 // small.
-func copyAside(dir string) (string, error) {
+func snapshotDir(dir string) (string, error) {
 	const small = 64 << 10
 	var folders, large []string
 	read := map[string][]byte{} // small files
@@ -48,13 +48,13 @@ func copyAside(dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if err := writeAside(dir, to, folders, large, read); err != nil {
+	if err := writeSnapshot(dir, to, folders, large, read); err != nil {
 		return "", errors.Join(err, os.RemoveAll(to))
 	}
 	return to, nil
 }
 
-func writeAside(dir, to string, folders, large []string, read map[string][]byte) error {
+func writeSnapshot(dir, to string, folders, large []string, read map[string][]byte) error {
 	for _, rel := range folders {
 		if err := os.MkdirAll(filepath.Join(to, rel), 0o700); err != nil {
 			return err

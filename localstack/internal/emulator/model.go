@@ -37,7 +37,7 @@ type Modelled struct {
 	name, address, url string
 	versions           map[string]string
 	build              func() (Model, error)
-	current            atomic.Pointer[running]
+	current            atomic.Pointer[runningModel]
 	front              *proxy.Listener
 	trace              *proxy.Tracer
 
@@ -47,9 +47,9 @@ type Modelled struct {
 	setupFaults func(*fault.Set) // may be nil; guarded by mu
 }
 
-// running is a Model that is serving clients, from its start until Close or
+// runningModel is a Model that is serving clients, from its start until Close or
 // Reset.
-type running struct {
+type runningModel struct {
 	Model
 	listener net.Listener
 	served   chan error // the result of Serve
@@ -82,14 +82,14 @@ func Serve(name string, build func() (Model, error), trace *proxy.Tracer, versio
 }
 
 func (e *Modelled) run(m Model) {
-	r := &running{m, e.front.Open(), make(chan error, 1)}
+	r := &runningModel{m, e.front.Open(), make(chan error, 1)}
 	e.current.Store(r)
 	go func() { r.served <- m.Serve(r.listener) }()
 	e.front.Resume()
 }
 
 // stop closes the Model and waits for its Serve method to return.
-func (r *running) stop(ctx context.Context) error {
+func (r *runningModel) stop(ctx context.Context) error {
 	err := errors.Join(r.Close(ctx), r.listener.Close())
 	select {
 	case served := <-r.served:
@@ -197,13 +197,13 @@ func (e *Modelled) Slow(s fault.Slowness) { e.front.Gate.SlowDown(s) }
 func (e *Modelled) Disconnect() int { return e.front.Disconnect() }
 
 // Restart stops the broker cleanly and starts it again on its durable state.
-func (e *Modelled) Restart(ctx context.Context) error { return e.again(ctx, false) }
+func (e *Modelled) Restart(ctx context.Context) error { return e.restart(ctx, false) }
 
 // Kill simulates a crash and a restart. The data that the vendor's broker promises to
 // keep survives.
-func (e *Modelled) Kill(ctx context.Context) error { return e.again(ctx, true) }
+func (e *Modelled) Kill(ctx context.Context) error { return e.restart(ctx, true) }
 
-func (e *Modelled) again(ctx context.Context, kill bool) error {
+func (e *Modelled) restart(ctx context.Context, kill bool) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.closed {

@@ -46,15 +46,15 @@ func (at Place) Listen(port int) (net.Listener, error) {
 // Advertised wraps l so that its Addr method returns address. The host in
 // address need not resolve on this machine.
 func Advertised(l net.Listener, address string) net.Listener {
-	return advertised{l, hostPort{address, l.Addr()}}
+	return advertisedListener{l, hostPort{address, l.Addr()}}
 }
 
-type advertised struct {
+type advertisedListener struct {
 	net.Listener
 	addr hostPort
 }
 
-func (a advertised) Addr() net.Addr { return a.addr }
+func (a advertisedListener) Addr() net.Addr { return a.addr }
 
 type hostPort struct {
 	address string

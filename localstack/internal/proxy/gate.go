@@ -7,8 +7,8 @@ import (
 	"github.com/onceline/onceline/localstack/fault"
 )
 
-// transit returns how long n bytes take to cross the slow network.
-func transit(s *fault.Slowness, n int) time.Duration {
+// transitTime returns how long n bytes take to cross the slow network.
+func transitTime(s *fault.Slowness, n int) time.Duration {
 	d := s.Delay
 	if s.BytesPerSecond > 0 {
 		d += time.Duration(float64(n) / float64(s.BytesPerSecond) * float64(time.Second))
@@ -38,8 +38,9 @@ func (g *Gate) Open() {
 	}
 }
 
-// pass blocks while the gate is closed. It returns false if done is closed first.
-func (g *Gate) pass(done <-chan struct{}) bool {
+// waitUntilOpen blocks while the gate is closed. It returns false if done is
+// closed first.
+func (g *Gate) waitUntilOpen(done <-chan struct{}) bool {
 	for {
 		c := g.shut.Load()
 		if c == nil {
@@ -56,11 +57,11 @@ func (g *Gate) pass(done <-chan struct{}) bool {
 // SlowDown applies s to all later traffic.
 func (g *Gate) SlowDown(s fault.Slowness) { g.slow.Store(&s) }
 
-// carry waits for the time that n bytes take on the slow network, and then
-// until the gate is open. It returns false if done is closed first.
-func (g *Gate) carry(n int, done <-chan struct{}) bool {
+// waitForTransit waits for the time that n bytes take on the slow network, and
+// then until the gate is open. It returns false if done is closed first.
+func (g *Gate) waitForTransit(n int, done <-chan struct{}) bool {
 	if s := g.slow.Load(); s != nil {
-		if d := transit(s, n); d > 0 {
+		if d := transitTime(s, n); d > 0 {
 			t := time.NewTimer(d)
 			defer t.Stop()
 			select {
@@ -70,5 +71,5 @@ func (g *Gate) carry(n int, done <-chan struct{}) bool {
 			}
 		}
 	}
-	return g.pass(done)
+	return g.waitUntilOpen(done)
 }

@@ -23,9 +23,9 @@ func NewLazyConn(choose func([]byte) (net.Conn, error)) *LazyConn {
 	return &LazyConn{choose: choose, ready: make(chan struct{})}
 }
 
-// decided returns the underlying connection. The first call opens it with
+// connectOnce returns the underlying connection. The first call opens it with
 // choose or, if choose is nil, marks the LazyConn as closed.
-func (c *LazyConn) decided(choose func() (net.Conn, error)) (net.Conn, error) {
+func (c *LazyConn) connectOnce(choose func() (net.Conn, error)) (net.Conn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.chosen {
@@ -42,7 +42,7 @@ func (c *LazyConn) decided(choose func() (net.Conn, error)) (net.Conn, error) {
 
 // Write connects on its first call.
 func (c *LazyConn) Write(b []byte) (int, error) {
-	conn, err := c.decided(func() (net.Conn, error) { return c.choose(b) })
+	conn, err := c.connectOnce(func() (net.Conn, error) { return c.choose(b) })
 	if err != nil {
 		return 0, err
 	}
@@ -52,7 +52,7 @@ func (c *LazyConn) Write(b []byte) (int, error) {
 // Read blocks until the first Write has connected.
 func (c *LazyConn) Read(b []byte) (int, error) {
 	<-c.ready
-	conn, err := c.decided(nil)
+	conn, err := c.connectOnce(nil)
 	if err != nil {
 		return 0, err
 	}
@@ -61,7 +61,7 @@ func (c *LazyConn) Read(b []byte) (int, error) {
 
 // Close closes the connection, or prevents it from being opened.
 func (c *LazyConn) Close() error {
-	conn, err := c.decided(nil)
+	conn, err := c.connectOnce(nil)
 	if err != nil {
 		return nil
 	}

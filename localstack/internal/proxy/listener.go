@@ -67,13 +67,13 @@ func (f *Listener) accept(l net.Listener) {
 		default:
 		}
 		f.conns[fc] = struct{}{}
-		f.wg.Go(func() { f.hand(fc) })
+		f.wg.Go(func() { f.handToBroker(fc) })
 		f.mu.Unlock()
 	}
 }
 
-// hand passes a connection to the broker once the broker is up.
-func (f *Listener) hand(c *listenerConn) {
+// handToBroker passes a connection to the broker once the broker is up.
+func (f *Listener) handToBroker(c *listenerConn) {
 	f.mu.Lock()
 	up := f.up
 	f.mu.Unlock()
@@ -194,7 +194,7 @@ type listenerConn struct {
 // returns the bytes.
 func (c *listenerConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if n > 0 && !c.front.Gate.carry(n, c.done) {
+	if n > 0 && !c.front.Gate.waitForTransit(n, c.done) {
 		return 0, net.ErrClosed
 	}
 	return n, err
@@ -202,7 +202,7 @@ func (c *listenerConn) Read(b []byte) (int, error) {
 
 // Write blocks while the gate is closed.
 func (c *listenerConn) Write(b []byte) (int, error) {
-	if !c.front.Gate.carry(len(b), c.done) {
+	if !c.front.Gate.waitForTransit(len(b), c.done) {
 		return 0, net.ErrClosed
 	}
 	return c.Conn.Write(b)

@@ -46,8 +46,8 @@ func NewMesh(nodes int, pids func() []int, of []int, dial func(port int) (net.Co
 	}
 	for port, node := range of {
 		p, err := Listen(0, func(client net.Addr) (net.Conn, error) {
-			if g := m.arrive(client, port, node); g != nil {
-				g.pass(nil)
+			if g := m.gateForClient(client, port, node); g != nil {
+				g.waitUntilOpen(nil)
 			}
 			return dial(port)
 		}, func(l *Link) { m.serve(l, node) })
@@ -66,10 +66,10 @@ func (m *Mesh) Port(n int) int { return m.ports[n].proxy.Port() }
 // gate returns the gate between two nodes.
 func (m *Mesh) gate(a, b int) *Gate { return m.gates[min(a, b)][max(a, b)] }
 
-// arrive identifies the node that opened a connection to the given port of
+// gateForClient identifies the node that opened a connection to the given port of
 // node, and returns the gate between the two nodes. It returns nil if the
 // client is not another node.
-func (m *Mesh) arrive(client net.Addr, port, node int) *Gate {
+func (m *Mesh) gateForClient(client net.Addr, port, node int) *Gate {
 	addr, ok := client.(*net.TCPAddr)
 	if !ok {
 		return nil

@@ -31,7 +31,7 @@ func ownerOf(local, peer int, pids []int) int {
 		if err != nil {
 			continue
 		}
-		if n := memberOf(pid, pids); n >= 0 && holds(pid, inode) {
+		if n := memberOf(pid, pids); n >= 0 && hasSocketOpen(pid, inode) {
 			return n
 		}
 	}
@@ -103,8 +103,8 @@ func groupOf(pid int) int {
 	return -1
 }
 
-// holds reports whether a process has the socket open.
-func holds(pid int, inode string) bool {
+// hasSocketOpen reports whether a process has the socket open.
+func hasSocketOpen(pid int, inode string) bool {
 	dir := fmt.Sprintf("/proc/%d/fd", pid)
 	entries, err := os.ReadDir(dir)
 	if err != nil {

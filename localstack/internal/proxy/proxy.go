@@ -130,13 +130,13 @@ func (p *Proxy) accept() {
 		default:
 		}
 		p.links[l] = struct{}{}
-		p.wg.Go(func() { p.join(l) })
+		p.wg.Go(func() { p.connectAndServe(l) })
 		p.mu.Unlock()
 	}
 }
 
-// join waits for the broker, connects the link to it, and serves it.
-func (p *Proxy) join(l *Link) {
+// connectAndServe waits for the broker, connects the link to it, and serves it.
+func (p *Proxy) connectAndServe(l *Link) {
 	defer func() {
 		l.Close()
 		p.mu.Lock()
@@ -258,7 +258,7 @@ func (d *Writer) Write(b []byte) bool {
 	if len(b) == 0 {
 		return true
 	}
-	if !d.Link.Gate.carry(len(b), d.Link.Done) {
+	if !d.Link.Gate.waitForTransit(len(b), d.Link.Done) {
 		return false
 	}
 	d.mu.Lock()

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// childStop is the timeout for a child's clean stop.
-const childStop = 30 * time.Second
+// childStopTimeout is the timeout for a child's clean stop.
+const childStopTimeout = 30 * time.Second
 
 // Broker is what a child process runs.
 type Broker interface {
@@ -79,7 +79,7 @@ func runChild[C any](in io.Reader, out io.Writer, newBroker func(C, []int) Broke
 		case <-term:
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, childStop)
+	ctx, cancel := context.WithTimeout(ctx, childStopTimeout)
 	defer cancel()
 	return errors.Join(err, b.Stop(ctx))
 }

@@ -29,9 +29,9 @@ const envName = "ONCELINE_EMULATOR"
 // it listens on follow as JSON.
 const childReady = "ONCELINE-READY "
 
-// childPatience is the timeout for starting a child. The context can end the wait
-// earlier.
-const childPatience = 10 * time.Second
+// childStartTimeout is the timeout for starting a child. The context can end
+// the wait earlier.
+const childStartTimeout = 10 * time.Second
 
 // childSpec is the first line of a child's input. It isn't passed in the environment
 // because it can hold a password.
@@ -134,7 +134,7 @@ func (b *Backend) Start(ctx context.Context, dir string) error {
 
 // awaitReady waits for a child's first line and returns the ports in it.
 func awaitReady(ctx context.Context, line <-chan string, sendErr error) ([]int, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, childPatience, fmt.Errorf("not ready within %v", childPatience))
+	ctx, cancel := context.WithTimeoutCause(ctx, childStartTimeout, fmt.Errorf("not ready within %v", childStartTimeout))
 	defer cancel()
 	select {
 	case s := <-line:
@@ -173,8 +173,9 @@ func (b *Backend) Direct() string {
 	return net.JoinHostPort("127.0.0.1", strconv.Itoa(b.ports[0]))
 }
 
-// end clears and returns the running process, so that only one caller stops it.
-func (b *Backend) end() *process {
+// takeRunning clears and returns the running process, so that only one caller
+// stops it.
+func (b *Backend) takeRunning() *process {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	p := b.running
@@ -184,7 +185,7 @@ func (b *Backend) end() *process {
 
 // Stop lets the child stop cleanly, and kills it when the context ends first.
 func (b *Backend) Stop(ctx context.Context) error {
-	p := b.end()
+	p := b.takeRunning()
 	if p == nil {
 		return nil
 	}
@@ -204,7 +205,7 @@ func (b *Backend) Stop(ctx context.Context) error {
 
 // Kill sends SIGKILL and waits for the end of the process.
 func (b *Backend) Kill(context.Context) error {
-	p := b.end()
+	p := b.takeRunning()
 	if p == nil {
 		return fmt.Errorf("localstack: child %s is not running", b.Name)
 	}

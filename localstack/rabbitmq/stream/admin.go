@@ -27,7 +27,7 @@ func (c *conn) decodeCreate(f *frame) requestAction {
 			c.server.streams[k] = s
 			c.server.generation.Add(1)
 		}
-		c.answer(f, code, nil)
+		c.respondLocked(f, code, nil)
 		return code == codeOK
 	}
 }
@@ -85,17 +85,17 @@ func (c *conn) decodeDelete(f *frame) requestAction {
 	return func() bool {
 		s := c.server.streams[key{c.vhost, name}]
 		if s == nil {
-			c.answer(f, codeNoStream, nil)
+			c.respondLocked(f, codeNoStream, nil)
 			return false
 		}
-		c.answer(f, codeOK, nil)
-		c.server.drop(s)
+		c.respondLocked(f, codeOK, nil)
+		c.server.dropStreamLocked(s)
 		return true
 	}
 }
 
-// drop deletes a stream and notifies its publishers and subscribers.
-func (s *Server) drop(gone *stream) {
+// dropStreamLocked deletes a stream and notifies its publishers and subscribers.
+func (s *Server) dropStreamLocked(gone *stream) {
 	delete(s.streams, gone.key)
 	s.generation.Add(1)
 	gone.watch()
@@ -110,7 +110,7 @@ func (s *Server) drop(gone *stream) {
 		for _, sub := range slices.Clone(c.order) {
 			if sub.stream == gone {
 				sub.group = nil
-				s.unsubscribe(c, sub.id)
+				s.unsubscribeLocked(c, sub.id)
 				told = true
 			}
 		}
@@ -135,7 +135,7 @@ func (c *conn) decodeMetadata(f *frame) requestAction {
 	f.c.b = nil
 	f.asked = asked
 	return func() bool {
-		c.metadata(f, func(k key) uint16 {
+		c.sendMetadataLocked(f, func(k key) uint16 {
 			if c.server.streams[k] == nil {
 				return codeNoStream
 			}
@@ -145,9 +145,10 @@ func (c *conn) decodeMetadata(f *frame) requestAction {
 	}
 }
 
-// metadata responds to a Metadata request. All streams are on this node.
-func (c *conn) metadata(f *frame, code func(key) uint16) {
-	host, port := c.address()
+// sendMetadataLocked responds to a Metadata request. All streams are on this
+// node.
+func (c *conn) sendMetadataLocked(f *frame, code func(key) uint16) {
+	host, port := c.advertisedAddress()
 	c.sendLocked(f.key|responseBit, func(b []byte) []byte {
 		b = put32(put32(b, f.id), 1)
 		b = put32(putStr(put16(b, 0), host), uint32(port))
@@ -175,12 +176,12 @@ func (c *conn) decodeStats(f *frame) requestAction {
 			c.failLocked(f, codeNoStream)
 			return false
 		}
-		last, ok := s.last()
+		last, ok := s.lastChunkOffset()
 		first, committed := int64(s.firstOffset()), int64(last)
 		if !ok {
 			first, committed = -1, -1
 		}
-		c.answer(f, codeOK, func(b []byte) []byte {
+		c.respondLocked(f, codeOK, func(b []byte) []byte {
 			b = put32(b, 3)
 			b = put64(putStr(b, "first_chunk_id"), uint64(first))
 			b = put64(putStr(b, "last_chunk_id"), uint64(committed))

@@ -21,14 +21,15 @@ const (
 )
 
 const (
-	// maxEarly is the largest frame, in bytes, that a client may send before
-	// the limit has been negotiated.
-	maxEarly = 64 << 10
+	// maxHandshakeFrame is the largest frame, in bytes, that a client may send
+	// before the limit has been negotiated.
+	maxHandshakeFrame = 64 << 10
 	// maxPending limits a connection's unwritten output, in bytes. Above it, the
 	// server stops reading requests.
 	maxPending = 4 << 20
-	// maxFlight limits the bytes of the chunks that are sent in one write.
-	maxFlight = 1 << 20
+	// maxChunkBytesPerWrite limits the bytes of the chunks that are sent in one
+	// write.
+	maxChunkBytesPerWrite = 1 << 20
 )
 
 // conn is a client connection. Its reader goroutine reads and executes
@@ -69,7 +70,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 	return &conn{
 		server: s, nc: nc, in: bufio.NewReaderSize(nc, 64<<10),
 		done: make(chan struct{}), ended: make(chan struct{}), signal: make(chan struct{}, 1), room: make(chan struct{}, 1),
-		frameMax:   maxEarly,
+		frameMax:   maxHandshakeFrame,
 		publishers: map[uint8]*publisher{},
 		subs:       map[uint8]*subscription{},
 		updates:    map[uint32]*subscription{},
@@ -98,14 +99,14 @@ func (c *conn) run() {
 	defer close(c.done)
 	c.heard.Store(time.Now().UnixNano())
 	var writer sync.WaitGroup
-	writer.Go(c.write)
-	c.read()
+	writer.Go(c.writeLoop)
+	c.readLoop()
 	s := c.server
 	s.mu.Lock()
 	c.closing = true
 	delete(s.conns, c)
 	for id := range c.subs {
-		s.unsubscribe(c, id)
+		s.unsubscribeLocked(c, id)
 	}
 	s.mu.Unlock()
 	c.wake()
@@ -113,8 +114,9 @@ func (c *conn) run() {
 	c.cut()
 }
 
-// read is the reader goroutine. It executes requests until the connection ends.
-func (c *conn) read() {
+// readLoop is the reader goroutine. It executes requests until the connection
+// ends.
+func (c *conn) readLoop() {
 	var head [8]byte
 	for {
 		if _, err := io.ReadFull(c.in, head[:]); err != nil {
@@ -154,9 +156,9 @@ func (c *conn) hasBufferedRequest() bool {
 	return err == nil && uint64(n) >= 4+uint64(binary.BigEndian.Uint32(size))
 }
 
-// write is the writer goroutine. It writes pending responses and then chunks,
+// writeLoop is the writer goroutine. It writes pending responses and then chunks,
 // until the connection ends.
-func (c *conn) write() {
+func (c *conn) writeLoop() {
 	var beat <-chan time.Time
 	var ticker *time.Ticker
 	defer func() {
@@ -204,7 +206,7 @@ func (c *conn) write() {
 				return
 			}
 			s.mu.Lock()
-			c.pending = end(begin(c.pending, cmdHeartbeat), len(c.pending))
+			c.pending = endFrame(beginFrame(c.pending, cmdHeartbeat), len(c.pending))
 			s.mu.Unlock()
 		}
 	}
@@ -214,12 +216,12 @@ func (c *conn) write() {
 // fields.
 func (c *conn) sendLocked(key uint16, build func(b []byte) []byte) {
 	at := len(c.pending)
-	c.pending = end(build(begin(c.pending, key)), at)
+	c.pending = endFrame(build(beginFrame(c.pending, key)), at)
 }
 
-// answer appends the response to a request: the code, then the fields that
+// respondLocked appends the response to a request: the code, then the fields that
 // build appends.
-func (c *conn) answer(f *frame, code uint16, build func(b []byte) []byte) {
+func (c *conn) respondLocked(f *frame, code uint16, build func(b []byte) []byte) {
 	c.sendLocked(f.key|responseBit, func(b []byte) []byte {
 		b = put16(put32(b, f.id), code)
 		if build != nil {

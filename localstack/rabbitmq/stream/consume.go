@@ -12,7 +12,7 @@ type subscription struct {
 	stream *stream
 	name   string
 	group  *group // nil unless the subscription is a single active consumer
-	start  spec
+	start  offsetSpec
 	active bool // the subscription receives chunks
 	next   uint64
 	credit int
@@ -38,7 +38,7 @@ func (c *conn) decodeSubscribe(f *frame) requestAction {
 		case start.kind == specNone, sac && props["name"] == "", len(props["name"]) > maxName:
 			code = codePrecondition
 		}
-		c.answer(f, code, nil)
+		c.respondLocked(f, code, nil)
 		if code != codeOK {
 			return false
 		}
@@ -46,18 +46,18 @@ func (c *conn) decodeSubscribe(f *frame) requestAction {
 		c.subs[id] = sub
 		c.order = append(c.order, sub)
 		if sac {
-			c.server.join(sub)
+			c.server.joinGroupLocked(sub)
 		} else {
-			sub.begin(start)
+			sub.startAtLocked(start)
 			c.credited = true
 		}
 		return true
 	}
 }
 
-// begin starts delivery at position p.
-func (sub *subscription) begin(p spec) {
-	sub.next = sub.stream.find(p)
+// startAtLocked starts delivery at position p.
+func (sub *subscription) startAtLocked(p offsetSpec) {
+	sub.next = sub.stream.startOffset(p)
 	sub.active = true
 	sub.stream.subs[sub] = struct{}{}
 	sub.conn.wake()
@@ -67,18 +67,18 @@ func (c *conn) decodeUnsubscribe(f *frame) requestAction {
 	id := f.c.u8()
 	return func() bool {
 		if c.subs[id] == nil {
-			c.answer(f, codeNoSubscription, nil)
+			c.respondLocked(f, codeNoSubscription, nil)
 			return false
 		}
-		c.server.unsubscribe(c, id)
-		c.answer(f, codeOK, nil)
+		c.server.unsubscribeLocked(c, id)
+		c.respondLocked(f, codeOK, nil)
 		return true
 	}
 }
 
-// unsubscribe removes a subscription and activates the next member of its
+// unsubscribeLocked removes a subscription and activates the next member of its
 // group.
-func (s *Server) unsubscribe(c *conn, id uint8) {
+func (s *Server) unsubscribeLocked(c *conn, id uint8) {
 	sub := c.subs[id]
 	delete(c.subs, id)
 	c.order = slices.DeleteFunc(c.order, func(o *subscription) bool { return o == sub })
@@ -89,7 +89,7 @@ func (s *Server) unsubscribe(c *conn, id uint8) {
 		}
 	}
 	if sub.group != nil {
-		s.leave(sub)
+		s.leaveGroupLocked(sub)
 	}
 }
 
@@ -130,7 +130,7 @@ func (c *conn) deliverLocked(out *[]byte) (more bool) {
 	if c.closing {
 		return false
 	}
-	limit := len(*out) + maxFlight
+	limit := len(*out) + maxChunkBytesPerWrite
 	for again := true; again; {
 		again = false
 		for _, sub := range c.order {
@@ -146,16 +146,16 @@ func (c *conn) deliverLocked(out *[]byte) (more bool) {
 			}
 			sub.credit--
 			sub.next = ch.first + uint64(ch.records)
-			i := c.server.faults.StrikeHandout(names[cmdDeliver], func(match string) bool { return match == sub.stream.key.name })
+			i := c.server.faults.StrikeHandout(commandNames[cmdDeliver], func(match string) bool { return match == sub.stream.key.name })
 			if i != nil {
 				i.Answered(true)
 				c.closing = true // the writer closes after sending the earlier output
 				return false
 			}
-			sub.noteDeliveries(ch)
-			*out = c.putChunk(*out, sub, ch)
+			sub.noteDeliveriesLocked(ch)
+			*out = c.putChunkLocked(*out, sub, ch)
 			if trace := c.server.opts.tracer(); trace != nil {
-				trace(fmt.Sprintf("%s %s %d records from %d", names[cmdDeliver], sub.stream.key.name, ch.records, ch.first))
+				trace(fmt.Sprintf("%s %s %d records from %d", commandNames[cmdDeliver], sub.stream.key.name, ch.records, ch.first))
 			}
 			again = true
 		}
@@ -163,10 +163,10 @@ func (c *conn) deliverLocked(out *[]byte) (more bool) {
 	return false
 }
 
-// noteDeliveries reports each record of a chunk to the fault set's deviator. A
-// record counts as redelivered if a subscription with the same name has
-// received it before.
-func (sub *subscription) noteDeliveries(ch *chunk) {
+// noteDeliveriesLocked reports each record of a chunk to the fault set's
+// deviator. A record counts as redelivered if a subscription with the same name
+// has received it before.
+func (sub *subscription) noteDeliveriesLocked(ch *chunk) {
 	s := sub.stream
 	if !sub.conn.server.faults.HasDeviator() {
 		return
@@ -185,13 +185,13 @@ func (sub *subscription) noteDeliveries(ch *chunk) {
 	s.delivered[sub.name] = max(s.delivered[sub.name], end)
 }
 
-func (c *conn) putChunk(b []byte, sub *subscription, ch *chunk) []byte {
+func (c *conn) putChunkLocked(b []byte, sub *subscription, ch *chunk) []byte {
 	at := len(b)
-	b = begin(b, cmdDeliver)
+	b = beginFrame(b, cmdDeliver)
 	b = append(b, sub.id)
 	if c.deliverV2 {
 		b[at+7] = 2
-		last, _ := sub.stream.last()
+		last, _ := sub.stream.lastChunkOffset()
 		b = put64(b[:at+9], last)
 	}
 	b = append(b, 0x50, 0) // magic and version, kind
@@ -204,7 +204,7 @@ func (c *conn) putChunk(b []byte, sub *subscription, ch *chunk) []byte {
 	b = put32(b, uint32(len(ch.data)))
 	b = put32(b, 0) // trailer
 	b = put32(b, 0) // reserved
-	return end(append(b, ch.data...), at)
+	return endFrame(append(b, ch.data...), at)
 }
 
 func (c *conn) decodeStoreOffset(f *frame) requestAction {
@@ -233,7 +233,7 @@ func (c *conn) decodeQueryOffset(f *frame) requestAction {
 		} else {
 			code = codeNoOffset
 		}
-		c.answer(f, code, func(b []byte) []byte { return put64(b, offset) })
+		c.respondLocked(f, code, func(b []byte) []byte { return put64(b, offset) })
 		return code == codeOK || code == codeNoOffset
 	}
 }

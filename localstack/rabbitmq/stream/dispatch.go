@@ -22,8 +22,8 @@ type frame struct {
 }
 
 func (f *frame) name() string {
-	if k := int(f.key &^ responseBit); k < len(names) && names[k] != "" {
-		return names[k]
+	if k := int(f.key &^ responseBit); k < len(commandNames) && commandNames[k] != "" {
+		return commandNames[k]
 	}
 	return fmt.Sprintf("command %d", f.key)
 }
@@ -74,7 +74,7 @@ func (c *conn) handle(f *frame) bool {
 		c.refuse(codeUnknownFrame, "unknown frame")
 		return false
 	}
-	do = c.authorized(f, do)
+	do = c.withPermissionCheck(f, do)
 	s := c.server
 	i := c.matchFault(f)
 	if i == nil {
@@ -156,9 +156,9 @@ func (c *conn) injectFault(f *frame, do requestAction, i *fault.Injection) bool 
 		}
 		s.mu.Lock()
 		if f.entries > 1 && f.failed >= 0 {
-			id, entries := publishFrame(f)
-			c.publishError(id, code, entries[f.failed:f.failed+1])
-			c.publish(id, slices.Delete(entries, f.failed, f.failed+1))
+			id, entries := readPublishFrame(f)
+			c.sendPublishErrorLocked(id, code, entries[f.failed:f.failed+1])
+			c.publishLocked(id, slices.Delete(entries, f.failed, f.failed+1))
 		} else {
 			c.failLocked(f, code)
 		}
@@ -200,20 +200,20 @@ func (c *conn) failLocked(f *frame, code uint16) {
 	none := func(b []byte) []byte { return put32(b, 0) }
 	switch f.key {
 	case cmdPublish:
-		id, ms := publishFrame(f)
-		c.publishError(id, code, ms)
+		id, ms := readPublishFrame(f)
+		c.sendPublishErrorLocked(id, code, ms)
 	case cmdCredit:
 		sub := f.c.u8()
 		c.sendLocked(cmdCredit|responseBit, func(b []byte) []byte { return append(put16(b, code), sub) })
 	case cmdStoreOffset, cmdHeartbeat, cmdTune, cmdTune | responseBit, cmdConsumerUpdate | responseBit:
 	case cmdMetadata:
-		c.metadata(f, func(key) uint16 { return code })
+		c.sendMetadataLocked(f, func(key) uint16 { return code })
 	case cmdQueryPublisherSeq, cmdQueryOffset:
-		c.answer(f, code, zero)
+		c.respondLocked(f, code, zero)
 	case cmdPeerProperties, cmdSaslHandshake, cmdOpen, cmdExchangeVersions, cmdStreamStats, cmdRoute, cmdPartitions:
-		c.answer(f, code, none)
+		c.respondLocked(f, code, none)
 	default:
-		c.answer(f, code, nil)
+		c.respondLocked(f, code, nil)
 	}
 }
 

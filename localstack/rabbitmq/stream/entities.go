@@ -31,7 +31,7 @@ func (s *Server) Entities() []entity.Info {
 	defer s.mu.Unlock()
 	var list []entity.Info
 	for k, stream := range s.streams {
-		list = append(list, entity.Info{Kind: "stream", Name: strings.TrimPrefix(k.vhost+"/", "//") + k.name, Messages: stream.messages()})
+		list = append(list, entity.Info{Kind: "stream", Name: strings.TrimPrefix(k.vhost+"/", "//") + k.name, Messages: stream.messageCount()})
 	}
 	return list
 }

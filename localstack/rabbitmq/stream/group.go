@@ -16,9 +16,9 @@ type group struct {
 	members []*subscription
 }
 
-// join adds a member to its group, and activates it if it is the first
+// joinGroupLocked adds a member to its group, and activates it if it is the first
 // (RMS-F-16).
-func (s *Server) join(sub *subscription) {
+func (s *Server) joinGroupLocked(sub *subscription) {
 	k := groupKey{sub.stream, sub.name}
 	g := s.groups[k]
 	if g == nil {
@@ -28,12 +28,13 @@ func (s *Server) join(sub *subscription) {
 	sub.group = g
 	g.members = append(g.members, sub)
 	if g.members[0] == sub {
-		sub.promote()
+		sub.promoteLocked()
 	}
 }
 
-// leave removes a member. If it was active, the next member is activated.
-func (s *Server) leave(sub *subscription) {
+// leaveGroupLocked removes a member. If it was active, the next member is
+// activated.
+func (s *Server) leaveGroupLocked(sub *subscription) {
 	g := sub.group
 	was := g.members[0] == sub
 	g.members = slices.DeleteFunc(g.members, func(o *subscription) bool { return o == sub })
@@ -41,13 +42,13 @@ func (s *Server) leave(sub *subscription) {
 	case len(g.members) == 0:
 		delete(s.groups, g.key)
 	case was:
-		g.members[0].promote()
+		g.members[0].promoteLocked()
 	}
 }
 
-// promote sends ConsumerUpdate, which activates the member and requests its
+// promoteLocked sends ConsumerUpdate, which activates the member and requests its
 // start offset.
-func (sub *subscription) promote() {
+func (sub *subscription) promoteLocked() {
 	c := sub.conn
 	c.correlate++
 	id := c.correlate
@@ -61,7 +62,7 @@ func (sub *subscription) promote() {
 func (c *conn) decodeUpdate(f *frame) requestAction {
 	id := f.id
 	f.c.u16() // the broker ignores the response code
-	at := spec{}
+	at := offsetSpec{}
 	if len(f.c.b) > 0 {
 		at = f.c.spec()
 	}
@@ -74,7 +75,7 @@ func (c *conn) decodeUpdate(f *frame) requestAction {
 		if at.kind == specNone {
 			at = sub.start
 		}
-		sub.begin(at)
+		sub.startAtLocked(at)
 		return true
 	}
 }

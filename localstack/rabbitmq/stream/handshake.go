@@ -15,25 +15,25 @@ func (c *conn) decodeHandshake(f *frame) requestAction {
 	switch f.key {
 	case cmdSaslHandshake:
 		return func() bool {
-			c.answer(f, codeOK, func(b []byte) []byte { return putStr(putStr(put32(b, 2), "PLAIN"), "EXTERNAL") })
+			c.respondLocked(f, codeOK, func(b []byte) []byte { return putStr(putStr(put32(b, 2), "PLAIN"), "EXTERNAL") })
 			return true
 		}
 	case cmdSaslAuthenticate:
 		mechanism, response := f.c.str(), bytes.Clone(f.c.bytes())
-		return func() bool { return c.authenticate(f, mechanism, response) }
+		return func() bool { return c.authenticateLocked(f, mechanism, response) }
 	case cmdOpen:
 		vhost := f.c.str()
 		if c.step < stepTuned {
 			return nil
 		}
-		return func() bool { return c.open(f, vhost) }
+		return func() bool { return c.openLocked(f, vhost) }
 	case cmdTune, cmdTune | responseBit:
 		frameMax, heartbeat := f.c.u32(), f.c.u32()
 		if c.step != stepAuthenticated {
 			return nil
 		}
 		return func() bool {
-			c.tune(frameMax, heartbeat)
+			c.tuneLocked(frameMax, heartbeat)
 			return true
 		}
 	case cmdPeerProperties, cmdHeartbeat, cmdClose:
@@ -49,7 +49,7 @@ func (c *conn) decodeAnyStep(f *frame) requestAction {
 	case cmdPeerProperties:
 		f.c.props()
 		return func() bool {
-			c.answer(f, codeOK, func(b []byte) []byte {
+			c.respondLocked(f, codeOK, func(b []byte) []byte {
 				b = put32(b, 3)
 				b = putStr(putStr(b, "product"), "RabbitMQ")
 				b = putStr(putStr(b, "version"), c.server.opts.version)
@@ -63,7 +63,7 @@ func (c *conn) decodeAnyStep(f *frame) requestAction {
 		f.c.u16()
 		f.c.raw()
 		return func() bool {
-			c.answer(f, codeOK, nil)
+			c.respondLocked(f, codeOK, nil)
 			c.closing = true
 			return true
 		}
@@ -83,7 +83,7 @@ func (c *conn) decodeAnyStep(f *frame) requestAction {
 			}
 		}
 		return func() bool {
-			c.answer(f, codeOK, putVersions)
+			c.respondLocked(f, codeOK, putVersions)
 			return true
 		}
 	}
@@ -111,9 +111,9 @@ func putVersions(b []byte) []byte {
 	return b
 }
 
-func (c *conn) authenticate(f *frame, mechanism string, response []byte) bool {
+func (c *conn) authenticateLocked(f *frame, mechanism string, response []byte) bool {
 	refuse := func(code uint16) bool {
-		c.answer(f, code, nil)
+		c.respondLocked(f, code, nil)
 		c.closing = true
 		return false
 	}
@@ -137,7 +137,7 @@ func (c *conn) authenticate(f *frame, mechanism string, response []byte) bool {
 	default:
 		return refuse(codeSaslMechanism)
 	}
-	c.answer(f, codeOK, nil)
+	c.respondLocked(f, codeOK, nil)
 	if c.step == stepOpen {
 		return true
 	}
@@ -148,7 +148,7 @@ func (c *conn) authenticate(f *frame, mechanism string, response []byte) bool {
 	return true
 }
 
-func (c *conn) tune(frameMax, heartbeat uint32) {
+func (c *conn) tuneLocked(frameMax, heartbeat uint32) {
 	smaller := func(a, b uint32) uint32 {
 		if a == 0 || b == 0 {
 			return max(a, b)
@@ -163,10 +163,10 @@ func (c *conn) tune(frameMax, heartbeat uint32) {
 	c.step = stepTuned
 }
 
-func (c *conn) open(f *frame, vhost string) bool {
+func (c *conn) openLocked(f *frame, vhost string) bool {
 	c.vhost, c.step = vhost, stepOpen
-	host, port := c.address()
-	c.answer(f, codeOK, func(b []byte) []byte {
+	host, port := c.advertisedAddress()
+	c.respondLocked(f, codeOK, func(b []byte) []byte {
 		b = put32(b, 2)
 		b = putStr(putStr(b, "advertised_host"), host)
 		return putStr(putStr(b, "advertised_port"), strconv.Itoa(port))
@@ -174,8 +174,8 @@ func (c *conn) open(f *frame, vhost string) bool {
 	return true
 }
 
-// address returns the host and port to advertise to the client.
-func (c *conn) address() (string, int) {
+// advertisedAddress returns the host and port to advertise to the client.
+func (c *conn) advertisedAddress() (string, int) {
 	host, port, err := net.SplitHostPort(c.nc.LocalAddr().String())
 	n, _ := strconv.Atoi(port)
 	if err != nil {

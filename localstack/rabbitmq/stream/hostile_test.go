@@ -14,9 +14,9 @@ import (
 // server or keep others from being served.
 func FuzzFrames(f *testing.F) {
 	for key := uint16(0); key < 32; key++ {
-		f.Add(end(append(begin(nil, key), 0, 0, 0, 1, 0, 1, 's', 0, 0, 0, 0, 0, 0, 0, 0, 0, 0), 0))
+		f.Add(endFrame(append(beginFrame(nil, key), 0, 0, 0, 1, 0, 1, 's', 0, 0, 0, 0, 0, 0, 0, 0, 0, 0), 0))
 	}
-	f.Add(end(append(begin(nil, cmdPublish), 0, 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0, 0, 0, 0, 1, 0x80, 0, 0), 0))
+	f.Add(endFrame(append(beginFrame(nil, cmdPublish), 0, 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0, 0, 0, 0, 1, 0x80, 0, 0), 0))
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0, 1, 0, 1})
 	f.Add([]byte{0, 0, 0, 0, 0, 0, 0, 0})
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -30,11 +30,11 @@ func FuzzFrames(f *testing.F) {
 		go io.Copy(io.Discard, here)
 		here.SetDeadline(time.Now().Add(time.Minute))
 		for _, frame := range [][]byte{
-			end(append(put32(begin(nil, cmdSaslAuthenticate), 1), append(putStr(nil, "EXTERNAL"), 0, 0, 0, 0)...), 0),
-			end(put32(put32(begin(nil, cmdTune), 1<<20), 0), 0),
-			end(putStr(put32(begin(nil, cmdOpen), 2), "/"), 0),
-			end(put32(putStr(put32(begin(nil, cmdCreate), 3), "s"), 0), 0),
-			end(putStr(putStr(append(put32(begin(nil, cmdDeclarePublisher), 4), 0), "r"), "s"), 0),
+			endFrame(append(put32(beginFrame(nil, cmdSaslAuthenticate), 1), append(putStr(nil, "EXTERNAL"), 0, 0, 0, 0)...), 0),
+			endFrame(put32(put32(beginFrame(nil, cmdTune), 1<<20), 0), 0),
+			endFrame(putStr(put32(beginFrame(nil, cmdOpen), 2), "/"), 0),
+			endFrame(put32(putStr(put32(beginFrame(nil, cmdCreate), 3), "s"), 0), 0),
+			endFrame(putStr(putStr(append(put32(beginFrame(nil, cmdDeclarePublisher), 4), 0), "r"), "s"), 0),
 			data,
 		} {
 			if _, err := here.Write(frame); err != nil {
@@ -56,7 +56,7 @@ func FuzzPublish(f *testing.F) {
 	f.Add([]byte("\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x01\x00\x01f\x00\x00\x00\x02hi"), uint16(2))
 	f.Fuzz(func(t *testing.T, body []byte, version uint16) {
 		fr := frame{key: cmdPublish, version: version, c: cursor{b: body}}
-		_, entries := publishFrame(&fr)
+		_, entries := readPublishFrame(&fr)
 		if fr.c.bad {
 			return
 		}
@@ -85,10 +85,10 @@ func TestHostileClientsAreLetGo(t *testing.T) {
 		"a frame of 4 GiB":     {0xff, 0xff, 0xff, 0xff, 0, 17, 0, 1},
 		"a frame of nothing":   {0, 0, 0, 0, 0, 17, 0, 1},
 		"HTTP":                 []byte("GET / HTTP/1.1\r\n\r\n"),
-		"publish before Open":  end(append(begin(nil, cmdPublish), 0, 0, 0, 0, 0), 0),
-		"an unknown command":   end(begin(nil, 999), 0),
-		"a map without an end": end(append(begin(nil, cmdPeerProperties), 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff), 0),
-		"open without tune":    end(putStr(put32(begin(nil, cmdOpen), 1), "/"), 0),
+		"publish before Open":  endFrame(append(beginFrame(nil, cmdPublish), 0, 0, 0, 0, 0), 0),
+		"an unknown command":   endFrame(beginFrame(nil, 999), 0),
+		"a map without an end": endFrame(append(beginFrame(nil, cmdPeerProperties), 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff), 0),
+		"open without tune":    endFrame(putStr(put32(beginFrame(nil, cmdOpen), 1), "/"), 0),
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, addr := serve(t)

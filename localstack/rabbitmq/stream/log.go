@@ -55,13 +55,13 @@ type stream struct {
 	segSize   int64
 	sequences map[string]sequence
 	offsets   map[string]uint64
-	delivered map[string]uint64 // by subscription name, the offset after the last delivered record; see noteDeliveries
+	delivered map[string]uint64 // by subscription name, the offset after the last delivered record; see noteDeliveriesLocked
 	subs      map[*subscription]struct{}
 	watch     func() // see Log.Watch
 }
 
-// messages counts the messages in the log.
-func (s *stream) messages() (n int64) {
+// messageCount counts the messages in the log.
+func (s *stream) messageCount() (n int64) {
 	for _, c := range s.chunks {
 		if c.data != nil {
 			n += int64(c.records)
@@ -70,9 +70,9 @@ func (s *stream) messages() (n int64) {
 	return n
 }
 
-// last returns the first offset of the last chunk of messages, or false if
-// there is none.
-func (s *stream) last() (uint64, bool) {
+// lastChunkOffset returns the first offset of the last chunk of messages, or
+// false if there is none.
+func (s *stream) lastChunkOffset() (uint64, bool) {
 	for _, c := range slices.Backward(s.chunks) {
 		if c.data != nil {
 			return c.first, true
@@ -164,9 +164,9 @@ func (s *stream) storeOffset(now time.Time, name string, offset uint64) {
 	s.append(now, 1, 1, nil)
 }
 
-// duplicate reports whether the named publisher has already used this
+// isDuplicate reports whether the named publisher has already used this
 // publishing ID or a higher one (RMS-F-02).
-func (s *stream) duplicate(name string, id uint64) bool {
+func (s *stream) isDuplicate(name string, id uint64) bool {
 	if name == "" {
 		return false
 	}
@@ -174,14 +174,14 @@ func (s *stream) duplicate(name string, id uint64) bool {
 	return known && id <= q.id
 }
 
-// find returns the offset of the first chunk to deliver to a subscription that
-// starts at p.
-func (s *stream) find(p spec) uint64 {
+// startOffset returns the offset of the first chunk to deliver to a
+// subscription that starts at p.
+func (s *stream) startOffset(p offsetSpec) uint64 {
 	switch p.kind {
 	case specFirst:
 		return 0
 	case specLast:
-		if at, ok := s.last(); ok {
+		if at, ok := s.lastChunkOffset(); ok {
 			return at
 		}
 		return s.next

@@ -8,9 +8,9 @@ func Authorize(f func(user, permission, stream string) bool) Option {
 	return func(o *options) { o.authorize = f }
 }
 
-// permission returns the permission that a request needs on its stream, or ""
-// if it needs none (RMS-F-20).
-func (c *conn) permission(f *frame) string {
+// requiredPermission returns the permission that a request needs on its stream,
+// or "" if it needs none (RMS-F-20).
+func (c *conn) requiredPermission(f *frame) string {
 	switch f.key {
 	case cmdCreate, cmdDelete:
 		return "configure"
@@ -27,15 +27,15 @@ func (c *conn) permission(f *frame) string {
 	return ""
 }
 
-// authorized wraps do with a permission check. If the user lacks the
+// withPermissionCheck wraps do with a permission check. If the user lacks the
 // permission, the returned action sends an error instead of calling do.
 // StoreOffset has no response, so it is dropped silently.
-func (c *conn) authorized(f *frame, do requestAction) requestAction {
+func (c *conn) withPermissionCheck(f *frame, do requestAction) requestAction {
 	may := c.server.opts.authorize
 	if may == nil || c.user == "" {
 		return do
 	}
-	permission := c.permission(f)
+	permission := c.requiredPermission(f)
 	if permission == "" {
 		return do
 	}

@@ -18,21 +18,21 @@ func (c *conn) decodeDeclare(f *frame) requestAction {
 		s := c.server.streams[key{c.vhost, name}]
 		code := uint16(codeOK)
 		switch {
-		case len(ref) > maxName || c.publishers[id] != nil || c.declared(name, ref):
+		case len(ref) > maxName || c.publishers[id] != nil || c.hasPublisherLocked(name, ref):
 			code = codePrecondition
 		case s == nil:
 			code = codeNoStream
 		default:
 			c.publishers[id] = &publisher{stream: s, ref: ref}
 		}
-		c.answer(f, code, nil)
+		c.respondLocked(f, code, nil)
 		return code == codeOK
 	}
 }
 
-// declared reports whether the connection already has a publisher with the
-// reference ref on the named stream.
-func (c *conn) declared(name, ref string) bool {
+// hasPublisherLocked reports whether the connection already has a publisher
+// with the reference ref on the named stream.
+func (c *conn) hasPublisherLocked(name, ref string) bool {
 	for _, p := range c.publishers {
 		if ref != "" && p.ref == ref && p.stream.key.name == name {
 			return true
@@ -45,11 +45,11 @@ func (c *conn) decodeDeletePublisher(f *frame) requestAction {
 	id := f.c.u8()
 	return func() bool {
 		if c.publishers[id] == nil {
-			c.answer(f, codeNoPublisher, nil)
+			c.respondLocked(f, codeNoPublisher, nil)
 			return false
 		}
 		delete(c.publishers, id)
-		c.answer(f, codeOK, nil)
+		c.respondLocked(f, codeOK, nil)
 		return true
 	}
 }
@@ -65,7 +65,7 @@ func (c *conn) decodeSequence(f *frame) requestAction {
 		} else {
 			id = s.sequences[ref].id
 		}
-		c.answer(f, code, func(b []byte) []byte { return put64(b, id) })
+		c.respondLocked(f, code, func(b []byte) []byte { return put64(b, id) })
 		return code == codeOK
 	}
 }
@@ -77,9 +77,9 @@ type entry struct {
 	data    []byte // encoded as in a chunk; points into the frame's buffer
 }
 
-// publishFrame decodes a Publish frame. f's cursor must be at the start of the
-// frame's fields.
-func publishFrame(f *frame) (publisher uint8, entries []entry) {
+// readPublishFrame decodes a Publish frame. f's cursor must be at the start of
+// the frame's fields.
+func readPublishFrame(f *frame) (publisher uint8, entries []entry) {
 	c := &f.c
 	publisher = c.u8()
 	n := c.u32()
@@ -113,7 +113,7 @@ func publishFrame(f *frame) (publisher uint8, entries []entry) {
 
 func (c *conn) decodePublish(f *frame) requestAction {
 	whole := f.c
-	id, entries := publishFrame(f)
+	id, entries := readPublishFrame(f)
 	if f.c.bad || len(f.c.b) > 0 {
 		f.c.bad = true
 		return nil
@@ -128,15 +128,15 @@ func (c *conn) decodePublish(f *frame) requestAction {
 	if len(entries) > 0 && c.server.opts.tracer() != nil {
 		f.what = fmt.Sprintf("%d entries, IDs %d to %d", len(entries), entries[0].id, entries[len(entries)-1].id)
 	}
-	return func() bool { return c.publish(id, entries) }
+	return func() bool { return c.publishLocked(id, entries) }
 }
 
-// publish stores the entries and confirms all of them, including the duplicates
-// that it drops (RMS-F-02, RMS-F-03).
-func (c *conn) publish(id uint8, entries []entry) bool {
+// publishLocked stores the entries and confirms all of them, including the
+// duplicates that it drops (RMS-F-02, RMS-F-03).
+func (c *conn) publishLocked(id uint8, entries []entry) bool {
 	p := c.publishers[id]
 	if p == nil {
-		c.publishError(id, codeNoPublisher, entries)
+		c.sendPublishErrorLocked(id, codeNoPublisher, entries)
 		return false
 	}
 	s := p.stream
@@ -144,7 +144,7 @@ func (c *conn) publish(id uint8, entries []entry) bool {
 	fresh, size := 0, 0
 	for i := range entries {
 		if p.ref != "" {
-			if s.duplicate(p.ref, entries[i].id) {
+			if s.isDuplicate(p.ref, entries[i].id) {
 				continue
 			}
 			s.sequences[p.ref] = sequence{id: entries[i].id, chunk: s.next}
@@ -175,7 +175,7 @@ func (c *conn) publish(id uint8, entries []entry) bool {
 	return true
 }
 
-func (c *conn) publishError(id uint8, code uint16, entries []entry) {
+func (c *conn) sendPublishErrorLocked(id uint8, code uint16, entries []entry) {
 	c.sendLocked(cmdPublishError, func(b []byte) []byte {
 		b = binary.BigEndian.AppendUint32(append(b, id), uint32(len(entries)))
 		for i := range entries {

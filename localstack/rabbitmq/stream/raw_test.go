@@ -45,11 +45,11 @@ func dialRaw(t *testing.T, s *Server) *raw {
 
 func (r *raw) write(key uint16, build func(b []byte) []byte) {
 	r.t.Helper()
-	b := begin(nil, key)
+	b := beginFrame(nil, key)
 	if build != nil {
 		b = build(b)
 	}
-	if _, err := r.nc.Write(end(b, 0)); err != nil {
+	if _, err := r.nc.Write(endFrame(b, 0)); err != nil {
 		r.t.Fatal(err)
 	}
 }
@@ -145,7 +145,7 @@ func (r *raw) confirms() []uint64 {
 	return ids
 }
 
-func (r *raw) subscribe(id uint8, stream string, at spec, credit uint16, props ...string) uint16 {
+func (r *raw) subscribe(id uint8, stream string, at offsetSpec, credit uint16, props ...string) uint16 {
 	r.t.Helper()
 	code, _ := r.ask(cmdSubscribe, func(b []byte) []byte {
 		b = put16(putStr(append(b, id), stream), at.kind)
@@ -252,7 +252,7 @@ func TestOffsetsAsRecorded(t *testing.T) {
 		}
 		r.publish(0, 200)
 		r.confirms()
-		r.subscribe(1, "s", spec{specOffset, 1}, 100)
+		r.subscribe(1, "s", offsetSpec{specOffset, 1}, 100)
 		for n := range uint64(20) {
 			if first, ids := r.chunk(); first != 2*n || !slices.Equal(ids, []uint64{2*n + 1, 2*n + 2}) {
 				t.Errorf("chunk %d at %d: %v", n, first, ids)
@@ -265,8 +265,8 @@ func TestOffsetsAsRecorded(t *testing.T) {
 		if first, ids := r.chunk(); first != 48 || !slices.Equal(ids, []uint64{200}) {
 			t.Errorf("chunk at %d: %v", first, ids)
 		}
-		r.subscribe(2, "s", spec{specOffset, 1000}, 1)
-		r.subscribe(3, "s", spec{specNext, 0}, 1)
+		r.subscribe(2, "s", offsetSpec{specOffset, 1000}, 1)
+		r.subscribe(3, "s", offsetSpec{specNext, 0}, 1)
 		r.publish(0, 300)
 		got := []uint16{}
 		for range 4 {
@@ -289,7 +289,7 @@ func TestCreditIsOneChunkEach(t *testing.T) {
 			r.publish(0, n)
 			r.confirms()
 		}
-		r.subscribe(7, "s", spec{specFirst, 0}, 0)
+		r.subscribe(7, "s", offsetSpec{specFirst, 0}, 0)
 		r.write(cmdCredit, func(b []byte) []byte { return put16(append(b, 7), 2) })
 		r.chunk()
 		r.chunk()
@@ -352,7 +352,7 @@ func TestRetentionByAgeAndSize(t *testing.T) {
 						s.Clock().Advance(time.Minute)
 					}
 				}
-				r.subscribe(1, "s", spec{specFirst, 0}, 1)
+				r.subscribe(1, "s", offsetSpec{specFirst, 0}, 1)
 				first, _ := r.chunk()
 				if first == 0 || first > 160 {
 					t.Errorf("the first message that is there: %d", first)
@@ -389,7 +389,7 @@ func TestSingleActiveConsumer(t *testing.T) {
 		a.declare(0, "", "s")
 		a.publish(0, 1)
 		a.confirms()
-		update := func(r *raw, at spec) {
+		update := func(r *raw, at offsetSpec) {
 			t.Helper()
 			k, body := r.next()
 			if k != cmdConsumerUpdate || body[5] != 1 {
@@ -403,21 +403,21 @@ func TestSingleActiveConsumer(t *testing.T) {
 				return b
 			})
 		}
-		if code := a.subscribe(1, "s", spec{specFirst, 0}, 1, "single-active-consumer", "true"); code != codePrecondition {
+		if code := a.subscribe(1, "s", offsetSpec{specFirst, 0}, 1, "single-active-consumer", "true"); code != codePrecondition {
 			t.Errorf("without a name: code %d", code)
 		}
-		a.subscribe(1, "s", spec{specFirst, 0}, 1, "single-active-consumer", "true", "name", "n")
-		update(a, spec{})
+		a.subscribe(1, "s", offsetSpec{specFirst, 0}, 1, "single-active-consumer", "true", "name", "n")
+		update(a, offsetSpec{})
 		if first, _ := a.chunk(); first != 0 {
 			t.Errorf("chunk at %d", first)
 		}
-		b.subscribe(1, "s", spec{specNext, 0}, 1, "single-active-consumer", "true", "name", "n")
+		b.subscribe(1, "s", offsetSpec{specNext, 0}, 1, "single-active-consumer", "true", "name", "n")
 		b.write(cmdCredit, func(b []byte) []byte { return put16(append(b, 1), 1) })
 		if k, body := b.next(); k != cmdCredit|responseBit || body[1] != codePrecondition {
 			t.Errorf("credit of one that waits: %d %x", k, body)
 		}
 		a.nc.Close()
-		update(b, spec{specOffset, 0})
+		update(b, offsetSpec{specOffset, 0})
 		if first, ids := b.chunk(); first != 0 || ids[0] != 1 {
 			t.Errorf("the next one got %v at %d", ids, first)
 		}
@@ -479,7 +479,7 @@ func TestFaultsStrike(t *testing.T) {
 			t.Errorf("delayed by %s, applied %d", took, i.Applied())
 		}
 		i = inject(fault.Fault{Op: fault.Receive, Kind: fault.LoseResponse})
-		r.subscribe(1, "s", spec{specFirst, 0}, 5)
+		r.subscribe(1, "s", offsetSpec{specFirst, 0}, 5)
 		r.gone()
 		if i.Applied() != 1 {
 			t.Errorf("a lost Deliver: applied %d", i.Applied())
@@ -519,7 +519,7 @@ func TestRestartKeepsTheLog(t *testing.T) {
 			if code, at := r.query("c", "s"); code != codeOK || at != 3 || r.sequence("ref", "s") != 5 {
 				t.Errorf("offset %d with code %d, sequence %d", at, code, r.sequence("ref", "s"))
 			}
-			r.subscribe(1, "s", spec{specFirst, 0}, 1)
+			r.subscribe(1, "s", offsetSpec{specFirst, 0}, 1)
 			if _, ids := r.chunk(); !slices.Equal(ids, []uint64{5}) {
 				t.Errorf("stored %v", ids)
 			}
@@ -533,7 +533,7 @@ func TestADeletedStreamIsAnnounced(t *testing.T) {
 		r := dialRaw(t, s)
 		r.create("s")
 		r.declare(0, "", "s")
-		r.subscribe(1, "s", spec{specNext, 0}, 1)
+		r.subscribe(1, "s", offsetSpec{specNext, 0}, 1)
 		dialRaw(t, s).ask(cmdDelete, func(b []byte) []byte { return putStr(b, "s") })
 		if k, body := r.next(); k != cmdMetadataUpdate || body[1] != codeStreamUnavailable {
 			t.Errorf("command %d %x", k, body)

@@ -145,7 +145,7 @@ func (s *Server) Serve(l net.Listener) error {
 			}
 			return err
 		}
-		if c := s.admit(nc); c != nil {
+		if c := s.registerConn(nc); c != nil {
 			go c.run()
 		}
 	}
@@ -153,14 +153,14 @@ func (s *Server) Serve(l net.Listener) error {
 
 // ServeConn serves one connection until it ends, and closes it.
 func (s *Server) ServeConn(nc net.Conn) {
-	if c := s.admit(nc); c != nil {
+	if c := s.registerConn(nc); c != nil {
 		c.run()
 	}
 }
 
-// admit registers a connection, which the caller must then run. It returns nil
-// if the server is closed.
-func (s *Server) admit(nc net.Conn) *conn {
+// registerConn registers a connection, which the caller must then run. It
+// returns nil if the server is closed.
+func (s *Server) registerConn(nc net.Conn) *conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {

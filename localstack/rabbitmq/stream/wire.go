@@ -40,8 +40,8 @@ const (
 	responseBit = 0x8000
 )
 
-// names maps each command's key to its name in the protocol specification.
-var names = [...]string{
+// commandNames maps each command's key to its name in the protocol specification.
+var commandNames = [...]string{
 	cmdDeclarePublisher: "DeclarePublisher", cmdPublish: "Publish", cmdPublishConfirm: "PublishConfirm",
 	cmdPublishError: "PublishError", cmdQueryPublisherSeq: "QueryPublisherSequence",
 	cmdDeletePublisher: "DeletePublisher", cmdSubscribe: "Subscribe", cmdDeliver: "Deliver",
@@ -171,14 +171,15 @@ func (c *cursor) props() map[string]string {
 	return m
 }
 
-// spec is an offset specification: the position at which a subscription starts.
-type spec struct {
+// offsetSpec is an offset specification: the position at which a subscription
+// starts.
+type offsetSpec struct {
 	kind  uint16
 	value uint64
 }
 
-func (c *cursor) spec() spec {
-	s := spec{kind: c.u16()}
+func (c *cursor) spec() offsetSpec {
+	s := offsetSpec{kind: c.u16()}
 	switch {
 	case s.kind == specOffset || s.kind == specTimestamp:
 		s.value = c.u64()
@@ -196,13 +197,13 @@ func putStr(b []byte, s string) []byte {
 	return append(put16(b, uint16(len(s))), s...)
 }
 
-// begin appends a frame header. Call end to fill in the size.
-func begin(b []byte, key uint16) []byte {
+// beginFrame appends a frame header. Call end to fill in the size.
+func beginFrame(b []byte, key uint16) []byte {
 	return put16(put16(put32(b, 0), key), 1)
 }
 
-// end fills in the size of the frame that starts at b[at].
-func end(b []byte, at int) []byte {
+// endFrame fills in the size of the frame that starts at b[at].
+func endFrame(b []byte, at int) []byte {
 	binary.BigEndian.PutUint32(b[at:], uint32(len(b)-at-4))
 	return b
 }

@@ -67,7 +67,7 @@ func AppendValue(b []byte, v any) []byte {
 		}
 		return endCompound(b, at, 2*len(v))
 	case Array:
-		return appendArray(b, wide(v.Code), v.Items)
+		return appendArray(b, widestCode(v.Code), v.Items)
 	}
 	return appendSlice(b, v)
 }
@@ -88,9 +88,9 @@ func appendSlice(b []byte, v any) []byte {
 	panic(fmt.Sprintf("amqp: no encoding for %T", v))
 }
 
-// wide returns the widest AMQP constructor for the same type as code, which can
-// encode every value of that type.
-func wide(code byte) byte {
+// widestCode returns the widest AMQP constructor for the same type as code,
+// which can encode every value of that type.
+func widestCode(code byte) byte {
 	switch code {
 	case codeTrue, codeFalse:
 		return codeBoolean
@@ -187,20 +187,20 @@ func AppendTimestamp(b []byte, t time.Time) []byte {
 
 // AppendBinary appends a binary.
 func AppendBinary(b, v []byte) []byte {
-	return append(variable(b, codeBin8, len(v)), v...)
+	return append(appendSizePrefix(b, codeBin8, len(v)), v...)
 }
 
 // AppendString appends a string.
 func AppendString(b []byte, v string) []byte {
-	return append(variable(b, codeStr8, len(v)), v...)
+	return append(appendSizePrefix(b, codeStr8, len(v)), v...)
 }
 
 // AppendSymbol appends a symbol.
 func AppendSymbol(b []byte, v Symbol) []byte {
-	return append(variable(b, codeSym8, len(v)), v...)
+	return append(appendSizePrefix(b, codeSym8, len(v)), v...)
 }
 
-func variable(b []byte, code byte, n int) []byte {
+func appendSizePrefix(b []byte, code byte, n int) []byte {
 	if n < 256 {
 		return append(b, code, byte(n))
 	}

@@ -105,7 +105,7 @@ func (f *Fields) next() (c byte, p []byte, ok bool) {
 	return c, p, true
 }
 
-func (f *Fields) wrong(c byte, want string) {
+func (f *Fields) setTypeError(c byte, want string) {
 	f.err = fmt.Errorf("%w: constructor 0x%02x where a %s should be", ErrSyntax, c, want)
 }
 
@@ -128,7 +128,7 @@ func (f *Fields) Uint() (uint64, bool) {
 	case codeUlong:
 		return binary.BigEndian.Uint64(p), true
 	}
-	f.wrong(c, "unsigned integer")
+	f.setTypeError(c, "unsigned integer")
 	return 0, false
 }
 
@@ -155,7 +155,7 @@ func (f *Fields) Bool() bool {
 	case c == codeBoolean:
 		return p[0] == 1
 	}
-	f.wrong(c, "boolean")
+	f.setTypeError(c, "boolean")
 	return false
 }
 
@@ -170,7 +170,7 @@ func (f *Fields) Bytes() ([]byte, bool) {
 	case codeStr8, codeStr32, codeSym8, codeSym32, codeBin8, codeBin32:
 		return p, true
 	}
-	f.wrong(c, "string")
+	f.setTypeError(c, "string")
 	return nil, false
 }
 

@@ -68,14 +68,14 @@ func ReadMessage(b []byte) (Message, error) {
 		if err != nil {
 			return m, err
 		}
-		if err := m.section(code, v); err != nil {
+		if err := m.setSection(code, v); err != nil {
 			return m, err
 		}
 	}
 	return m, nil
 }
 
-func (m *Message) section(code uint64, v Raw) error {
+func (m *Message) setSection(code uint64, v Raw) error {
 	switch code {
 	case sectionHeader:
 		r := NewReader(v)
@@ -93,7 +93,7 @@ func (m *Message) section(code uint64, v Raw) error {
 		return f.Err()
 	case sectionAnnotations:
 		m.Annotations = v
-		return isMap(v)
+		return checkMap(v)
 	case sectionProperties:
 		m.Properties = v
 		r := NewReader(v)
@@ -101,12 +101,12 @@ func (m *Message) section(code uint64, v Raw) error {
 		return err
 	case sectionApplication:
 		m.Application = v
-		return isMap(v)
+		return checkMap(v)
 	case sectionDeliveryAnnotations:
 		m.DeliveryAnnotations = v
-		return isMap(v)
+		return checkMap(v)
 	case sectionFooter:
-		return isMap(v)
+		return checkMap(v)
 	case sectionData:
 		if v[0] != codeBin8 && v[0] != codeBin32 {
 			return fmt.Errorf("%w: a data section is not binary", ErrSyntax)
@@ -115,7 +115,7 @@ func (m *Message) section(code uint64, v Raw) error {
 	return nil
 }
 
-func isMap(v Raw) error {
+func checkMap(v Raw) error {
 	if v[0] != codeMap8 && v[0] != codeMap32 {
 		return fmt.Errorf("%w: constructor 0x%02x where a map should be", ErrSyntax, v[0])
 	}
@@ -292,7 +292,7 @@ func ReadIDs(raw Raw) (id, group string, hasGroup bool, err error) {
 // timestamp skips a field, which must be a timestamp.
 func (f *Fields) timestamp() {
 	if c, _, ok := f.next(); ok && c != codeTimestamp {
-		f.wrong(c, "timestamp")
+		f.setTypeError(c, "timestamp")
 	}
 }
 

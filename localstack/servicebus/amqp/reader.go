@@ -59,13 +59,13 @@ func (r *Reader) payload(c byte) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		return r.take(size(n))
+		return r.take(sizeToInt(n))
 	}
 	return nil, fmt.Errorf("%w: constructor 0x%02x", ErrSyntax, c)
 }
 
-// size converts a 32-bit size to an int, or returns -1 if it is too large.
-func size(b []byte) int {
+// sizeToInt converts a 32-bit size to an int, or returns -1 if it is too large.
+func sizeToInt(b []byte) int {
 	n := binary.BigEndian.Uint32(b)
 	if n > 1<<31-1 {
 		return -1
@@ -83,7 +83,7 @@ func (r *Reader) count(c byte) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	if k := size(n); k >= 0 {
+	if k := sizeToInt(n); k >= 0 {
 		return k, nil
 	}
 	return 0, ErrShort
@@ -139,7 +139,7 @@ func (r *Reader) checkBody(c byte, depth int) error {
 	case codeArray8, codeArray32:
 		return checkArray(p, c, depth)
 	}
-	if !known(c) {
+	if !isPrimitive(c) {
 		return fmt.Errorf("%w: constructor 0x%02x", ErrSyntax, c)
 	}
 	return nil
@@ -206,14 +206,14 @@ func (r *Reader) arrayConstructor() (byte, error) {
 	if err != nil {
 		return 0, err
 	}
-	if !known(k) {
+	if !isPrimitive(k) {
 		return 0, fmt.Errorf("%w: array of constructor 0x%02x", ErrSyntax, k)
 	}
 	return k, nil
 }
 
-// known reports whether c is the constructor of a primitive type.
-func known(c byte) bool {
+// isPrimitive reports whether c is the constructor of a primitive type.
+func isPrimitive(c byte) bool {
 	switch c {
 	case codeNull, codeTrue, codeFalse, codeUint0, codeUlong0, codeList0,
 		codeUbyte, codeByte, codeSmallUint, codeSmallUlong, codeSmallInt, codeSmallLong, codeBoolean,

@@ -43,9 +43,9 @@ func (r *Reader) body(c byte, depth int) (any, error) {
 	}
 	switch c {
 	case codeList8, codeList32:
-		return list(p, c, depth)
+		return decodeList(p, c, depth)
 	case codeMap8, codeMap32:
-		l, err := list(p, c, depth)
+		l, err := decodeList(p, c, depth)
 		if err != nil || len(l)%2 != 0 {
 			return nil, fmt.Errorf("%w: map of %d: %v", ErrSyntax, len(l), err)
 		}
@@ -55,13 +55,13 @@ func (r *Reader) body(c byte, depth int) (any, error) {
 		}
 		return m, nil
 	case codeArray8, codeArray32:
-		return array(p, c, depth)
+		return decodeArray(p, c, depth)
 	}
-	return scalar(c, p)
+	return decodeScalar(c, p)
 }
 
-// scalar returns the value of a primitive that holds no other values.
-func scalar(c byte, p []byte) (any, error) {
+// decodeScalar returns the value of a primitive that holds no other values.
+func decodeScalar(c byte, p []byte) (any, error) {
 	switch c {
 	case codeNull:
 		return nil, nil
@@ -129,7 +129,7 @@ func scalar(c byte, p []byte) (any, error) {
 	return nil, fmt.Errorf("%w: constructor 0x%02x", ErrSyntax, c)
 }
 
-func list(p []byte, c byte, depth int) (List, error) {
+func decodeList(p []byte, c byte, depth int) (List, error) {
 	if depth >= MaxDepth {
 		return nil, ErrDepth
 	}
@@ -153,7 +153,7 @@ func list(p []byte, c byte, depth int) (List, error) {
 	return l, nil
 }
 
-func array(p []byte, c byte, depth int) (any, error) {
+func decodeArray(p []byte, c byte, depth int) (any, error) {
 	if depth >= MaxDepth {
 		return nil, ErrDepth
 	}

@@ -258,7 +258,7 @@ func arithmetic(op byte, a, b node) node {
 		i, iok := x.(int64)
 		j, jok := y.(int64)
 		if iok && jok {
-			return integers(op, i, j)
+			return integerArithmetic(op, i, j)
 		}
 		f, fok := x.(float64)
 		g, gok := y.(float64)
@@ -285,7 +285,7 @@ func arithmetic(op byte, a, b node) node {
 	})
 }
 
-func integers(op byte, i, j int64) any {
+func integerArithmetic(op byte, i, j int64) any {
 	switch op {
 	case '+':
 		return i + j
@@ -325,7 +325,7 @@ func likeNode(a, pattern, esc node) node {
 		if !ok1 || !ok2 || !ok3 || len([]rune(escape)) > 1 {
 			return nil, nil
 		}
-		return like([]rune(s), wildcards(p, escape)), nil
+		return matchesLike([]rune(s), compileLikePattern(p, escape)), nil
 	}
 }
 
@@ -336,9 +336,9 @@ const (
 	oneRune
 )
 
-// wildcards converts a LIKE pattern to runes, and replaces each unescaped % and
-// _ with anyRunes and oneRune.
-func wildcards(pattern, escape string) []rune {
+// compileLikePattern converts a LIKE pattern to runes, and replaces each
+// unescaped % and _ with anyRunes and oneRune.
+func compileLikePattern(pattern, escape string) []rune {
 	var out []rune
 	quoted := false
 	for _, c := range pattern {
@@ -359,9 +359,9 @@ func wildcards(pattern, escape string) []rune {
 	return out
 }
 
-// like matches s against pattern p. It backtracks only to the last %, so it
-// takes O(len(s) * len(p)) time.
-func like(s, p []rune) bool {
+// matchesLike matches s against pattern p. It backtracks only to the last %, so
+// it takes O(len(s) * len(p)) time.
+func matchesLike(s, p []rune) bool {
 	i, j, star, mark := 0, 0, -1, 0
 	for i < len(s) {
 		switch {

@@ -63,7 +63,7 @@ func lex(s string) ([]token, error) {
 			ts = append(ts, t)
 			i = j
 		case c >= '0' && c <= '9':
-			t, j, err := number(s, i)
+			t, j, err := lexNumber(s, i)
 			if err != nil {
 				return nil, err
 			}
@@ -124,9 +124,9 @@ func lexQuoted(s string, i int) (token, int, error) {
 	return t, 0, fmt.Errorf("sqlfilter: unterminated string or name at %d", i)
 }
 
-// number reads the numeric constant at s[i], and returns it with the index of
+// lexNumber reads the numeric constant at s[i], and returns it with the index of
 // its end. A constant with a decimal point or an exponent is a float.
-func number(s string, i int) (token, int, error) {
+func lexNumber(s string, i int) (token, int, error) {
 	j := i
 	digits := func() {
 		for j < len(s) && s[j] >= '0' && s[j] <= '9' {

@@ -23,7 +23,7 @@ import (
 type groupProgress struct {
 	mu      sync.Mutex
 	members map[member]memberState
-	groups  map[groupPartition]*cursor
+	groups  map[groupPartition]*commitState
 	fetched map[topicPartition]*fetchState
 }
 
@@ -44,8 +44,8 @@ type groupPartition struct {
 	topicPartition
 }
 
-// cursor is the progress of one group in one partition.
-type cursor struct {
+// commitState is the progress of one group in one partition.
+type commitState struct {
 	committed, previous int64 // the latest commit, and the one before it
 	offered             int64 // the deviator has already been consulted for all lower offsets
 }
@@ -61,19 +61,19 @@ type fetchState struct {
 func (p *groupProgress) lock() {
 	p.mu.Lock()
 	if p.members == nil {
-		p.members, p.groups, p.fetched = map[member]memberState{}, map[groupPartition]*cursor{}, map[topicPartition]*fetchState{}
+		p.members, p.groups, p.fetched = map[member]memberState{}, map[groupPartition]*commitState{}, map[topicPartition]*fetchState{}
 	}
 }
 
 func (p *groupProgress) forgetTopic(topic string) {
 	p.lock()
 	defer p.mu.Unlock()
-	maps.DeleteFunc(p.groups, func(k groupPartition, _ *cursor) bool { return k.topic == topic })
+	maps.DeleteFunc(p.groups, func(k groupPartition, _ *commitState) bool { return k.topic == topic })
 	maps.DeleteFunc(p.fetched, func(k topicPartition, _ *fetchState) bool { return k.topic == topic })
 }
 
-// entry returns the value of a key, and creates it if it is missing.
-func entry[K comparable, V any](m map[K]*V, key K) *V {
+// getOrCreate returns the value of a key, and creates it if it is missing.
+func getOrCreate[K comparable, V any](m map[K]*V, key K) *V {
 	if m[key] == nil {
 		m[key] = new(V)
 	}
@@ -88,10 +88,10 @@ func (k *Proxy) topicName(name string, id [16]byte) string {
 	return name
 }
 
-// deviate applies the deviations that the deviator selects for a request. It
-// returns true if it has refused the request, which must then not be forwarded.
-// It may change the acks in frame.
-func (k *kafkaLink) deviate(open *kafkaOpen, r *kafkaRequest, frame []byte) bool {
+// applyDeviations applies the deviations that the deviator selects for a
+// request. It returns true if it has refused the request, which must then not
+// be forwarded. It may change the acks in frame.
+func (k *kafkaLink) applyDeviations(open *openRequest, r *kafkaRequest, frame []byte) bool {
 	switch r.key {
 	case keyShareFetch, keyShareAcknowledge:
 		k.expireShareLocks(open, r, frame)
@@ -106,9 +106,9 @@ func (k *kafkaLink) deviate(open *kafkaOpen, r *kafkaRequest, frame []byte) bool
 		if !ok {
 			return false
 		}
-		leave, evicted := k.offerRebalance(req)
+		leave, evicted := k.maybeEvict(req)
 		if leave != nil {
-			k.sent(kafkaOpen{key: leave.Key(), corr: ownCorrelationID, own: true})
+			k.addOpenRequest(openRequest{key: leave.Key(), corr: ownCorrelationID, own: true})
 			k.toServer.Write(new(kmsg.RequestFormatter).AppendRequest(nil, leave, ownCorrelationID))
 		}
 		if evicted {
@@ -123,19 +123,19 @@ func (k *kafkaLink) deviate(open *kafkaOpen, r *kafkaRequest, frame []byte) bool
 // ownCorrelationID marks the proxy's own requests. Clients count up from zero.
 const ownCorrelationID = math.MinInt32
 
-// offerRebalance consults the deviator about evicting the member that sent a
+// maybeEvict consults the deviator about evicting the member that sent a
 // commit. evicted is true if the member is evicted, now or earlier. If the
 // eviction is new, leave is the request that removes the member from its group.
-func (k *Proxy) offerRebalance(req *kmsg.OffsetCommitRequest) (leave kmsg.Request, evicted bool) {
+func (k *Proxy) maybeEvict(req *kmsg.OffsetCommitRequest) (leave kmsg.Request, evicted bool) {
 	k.progress.lock()
 	defer k.progress.mu.Unlock()
 	m := member{req.Group, req.MemberID}
 	state := k.progress.members[m]
 	evicted = state.evicted
-	k.eachCommitLocked(req, func(at topicPartition, c *cursor, offset int64) {
+	k.eachCommitLocked(req, func(at topicPartition, c *commitState, offset int64) {
 		c.previous, c.committed = c.committed, offset
 		// A commit without a member comes from a tool or from a manual assignment.
-		evicted = evicted || m.id != "" && k.offer(fault.Rebalance, at, c.offered, offset)
+		evicted = evicted || m.id != "" && k.deviatesInRange(fault.Rebalance, at, c.offered, offset)
 		c.offered = max(c.offered, offset)
 	})
 	if evicted == state.evicted {
@@ -150,11 +150,11 @@ func (k *Proxy) offerRebalance(req *kmsg.OffsetCommitRequest) (leave kmsg.Reques
 	return &kmsg.LeaveGroupRequest{Version: 3, Group: m.group, Members: []kmsg.LeaveGroupRequestMember{{MemberID: m.id, InstanceID: req.InstanceID}}}, true
 }
 
-func (k *Proxy) eachCommitLocked(req *kmsg.OffsetCommitRequest, f func(at topicPartition, c *cursor, offset int64)) {
+func (k *Proxy) eachCommitLocked(req *kmsg.OffsetCommitRequest, f func(at topicPartition, c *commitState, offset int64)) {
 	for _, t := range req.Topics {
 		for _, part := range t.Partitions {
 			at := topicPartition{k.topicName(t.Topic, t.TopicID), part.Partition}
-			f(at, entry(k.progress.groups, groupPartition{req.Group, at}), part.Offset)
+			f(at, getOrCreate(k.progress.groups, groupPartition{req.Group, at}), part.Offset)
 		}
 	}
 }
@@ -163,10 +163,11 @@ func (k *Proxy) eachCommitLocked(req *kmsg.OffsetCommitRequest, f func(at topicP
 // offsets, because a client can commit any offset.
 const maxOffers = 1 << 14
 
-// offer consults the deviator once for each offset in [first, end), and returns
-// true as soon as it selects d. A client that commits rarely therefore has the
-// same chance per message as a client that commits every message.
-func (k *Proxy) offer(d fault.Deviation, at topicPartition, first, end int64) bool {
+// deviatesInRange consults the deviator once for each offset in [first, end),
+// and returns true as soon as it selects d. A client that commits rarely
+// therefore has the same chance per message as a client that commits every
+// message.
+func (k *Proxy) deviatesInRange(d fault.Deviation, at topicPartition, first, end int64) bool {
 	for n := range min(max(end, 0)-max(first, 0), maxOffers) {
 		message := strconv.Itoa(int(at.partition)) + ":" + strconv.FormatInt(first+n, 10)
 		if k.Faults.Deviates(d, fault.Site{Entity: at.topic, Message: message}) {
@@ -189,9 +190,9 @@ func (k *Proxy) noteLostCommit(r *kafkaRequest) {
 	}
 	k.progress.lock()
 	defer k.progress.mu.Unlock()
-	k.eachCommitLocked(req, func(at topicPartition, c *cursor, offset int64) {
+	k.eachCommitLocked(req, func(at topicPartition, c *commitState, offset int64) {
 		c.committed = c.previous
-		f := entry(k.progress.fetched, at)
+		f := getOrCreate(k.progress.fetched, at)
 		f.lostFrom, f.lostTo = c.committed, offset
 	})
 }
@@ -200,7 +201,7 @@ func (k *Proxy) noteLostCommit(r *kafkaRequest) {
 // fetched record counts as redelivered only if a commit that covered it was
 // lost. Other repeats come from another group, or from a client that has
 // discarded its prefetched records.
-func (k *Proxy) noteDeliveries(frame []byte, open kafkaOpen) {
+func (k *Proxy) noteDeliveries(frame []byte, open openRequest) {
 	if open.key != keyFetch && open.key != keyShareFetch || !k.Faults.HasDeviator() {
 		return
 	}
@@ -233,7 +234,7 @@ func (k *Proxy) noteBatchesLocked(at topicPartition, batches []byte) {
 		controlBatch        = 0x20    // a transaction marker
 		maxRecords          = 1 << 20 // a limit on the record count, which comes from the producer
 	)
-	f := entry(k.progress.fetched, at)
+	f := getOrCreate(k.progress.fetched, at)
 	for len(batches) > attributesAt+2 {
 		size := lengthEnd + int(binary.BigEndian.Uint32(batches[lengthAt:]))
 		if size > len(batches) || size <= attributesAt+2 {
@@ -278,9 +279,9 @@ const (
 // expireShareLocks treats a partition's acks as too late, if the deviator
 // selects fault.ExpireLease. The broker then receives releases instead, and the
 // client receives the error of an expired lock (KAF-F-46).
-func (k *kafkaLink) expireShareLocks(open *kafkaOpen, r *kafkaRequest, frame []byte) {
+func (k *kafkaLink) expireShareLocks(open *openRequest, r *kafkaRequest, frame []byte) {
 	consider := func(group *string, at sharePartition, acks []shareAcks) {
-		if group != nil && len(acks) > 0 && k.releaseInstead(*group, at, acks) {
+		if group != nil && len(acks) > 0 && k.maybeReleaseAcks(*group, at, acks) {
 			open.refusedAcks = append(open.refusedAcks, at)
 		}
 	}
@@ -315,21 +316,21 @@ func (k *kafkaLink) expireShareLocks(open *kafkaOpen, r *kafkaRequest, frame []b
 	}
 }
 
-// releaseInstead consults the deviator about one partition's acks. If the
+// maybeReleaseAcks consults the deviator about one partition's acks. If the
 // deviator selects fault.ExpireLease, it turns the accepts into releases and
 // returns true. It releases a record at most once, because a share group
 // discards a record after five deliveries by default.
-func (k *Proxy) releaseInstead(group string, part sharePartition, acks []shareAcks) bool {
+func (k *Proxy) maybeReleaseAcks(group string, part sharePartition, acks []shareAcks) bool {
 	k.progress.lock()
 	defer k.progress.mu.Unlock()
 	at := topicPartition{k.Topic(part.topic), part.partition}
-	c := entry(k.progress.groups, groupPartition{group, at})
+	c := getOrCreate(k.progress.groups, groupPartition{group, at})
 	eligible := true
 	for _, a := range acks {
 		eligible = eligible && a.first >= c.offered && !slices.ContainsFunc(a.types, func(t int8) bool { return t != ackGap && t != ackAccept })
 		c.offered = max(c.offered, a.last+1)
 	}
-	if !eligible || !slices.ContainsFunc(acks, func(a shareAcks) bool { return k.offer(fault.ExpireLease, at, a.first, a.last+1) }) {
+	if !eligible || !slices.ContainsFunc(acks, func(a shareAcks) bool { return k.deviatesInRange(fault.ExpireLease, at, a.first, a.last+1) }) {
 		return false
 	}
 	for _, a := range acks {
@@ -343,7 +344,7 @@ func (k *Proxy) releaseInstead(group string, part sharePartition, acks []shareAc
 }
 
 // refuseShareAcks sets the error of the partitions whose acks were replaced.
-func refuseShareAcks(frame []byte, open kafkaOpen) []byte {
+func refuseShareAcks(frame []byte, open openRequest) []byte {
 	refuse := func(at sharePartition, code *int16) {
 		if *code == 0 && slices.Contains(open.refusedAcks, at) {
 			*code = kerr.InvalidRecordState.Code

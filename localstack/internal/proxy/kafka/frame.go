@@ -110,10 +110,10 @@ func (r *kafkaRequest) decode() kmsg.Request {
 	return req
 }
 
-// answered reports whether the broker responds to the request. Only a produce
-// with acks=0 gets no response. This runs for every produce, so it parses as
-// little as possible.
-func (r *kafkaRequest) answered() bool {
+// expectsResponse reports whether the broker responds to the request. Only a
+// produce with acks=0 gets no response. This runs for every produce, so it
+// parses as little as possible.
+func (r *kafkaRequest) expectsResponse() bool {
 	if r.key != keyProduce {
 		return true
 	}
@@ -214,9 +214,10 @@ func decodeKafkaResponse(frame []byte, key, version int16) kmsg.Response {
 	return resp
 }
 
-// names reports whether a request or response refers to an entity: any string in it
-// equals the name, or any topic ID resolves to it. It doesn't inspect record batches.
-func names(msg any, entity string, topic func([16]byte) string) bool {
+// namesEntity reports whether a request or response refers to an entity: any
+// string in it equals the name, or any topic ID resolves to it. It doesn't
+// inspect record batches.
+func namesEntity(msg any, entity string, topic func([16]byte) string) bool {
 	return namesValue(reflect.ValueOf(msg), entity, topic)
 }
 
@@ -255,17 +256,17 @@ func namesValue(v reflect.Value, entity string, topic func([16]byte) string) boo
 	return false
 }
 
-// refused reports whether a response has a non-zero error code anywhere.
-func refused(msg any) bool { return refusedValue(reflect.ValueOf(msg)) }
+// hasErrorCode reports whether a response has a non-zero error code anywhere.
+func hasErrorCode(msg any) bool { return valueHasErrorCode(reflect.ValueOf(msg)) }
 
-func refusedValue(v reflect.Value) bool {
+func valueHasErrorCode(v reflect.Value) bool {
 	switch v.Kind() {
 	case reflect.Pointer:
-		return !v.IsNil() && refusedValue(v.Elem())
+		return !v.IsNil() && valueHasErrorCode(v.Elem())
 	case reflect.Slice:
 		if v.Type().Elem().Kind() == reflect.Struct {
 			for i := range v.Len() {
-				if refusedValue(v.Index(i)) {
+				if valueHasErrorCode(v.Index(i)) {
 					return true
 				}
 			}
@@ -281,7 +282,7 @@ func refusedValue(v reflect.Value) bool {
 					return true
 				}
 			default:
-				if refusedValue(v.Field(i)) {
+				if valueHasErrorCode(v.Field(i)) {
 					return true
 				}
 			}

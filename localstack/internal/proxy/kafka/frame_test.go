@@ -52,8 +52,8 @@ func TestKafkaProduceAcks(t *testing.T) {
 				req := kmsg.NewPtrProduceRequest()
 				req.Version, req.Acks, req.TransactionID = v, acks, tx
 				r := parseKafkaRequest(frameOf(req))
-				if r.answered() != (acks != 0) {
-					t.Errorf("v%d acks %d: answered %v", v, acks, r.answered())
+				if r.expectsResponse() != (acks != 0) {
+					t.Errorf("v%d acks %d: answered %v", v, acks, r.expectsResponse())
 				}
 			}
 		}
@@ -73,12 +73,12 @@ func TestKafkaErrorMirrors(t *testing.T) {
 		topic.Partitions = append(topic.Partitions, p)
 	}
 	req.Topics = append(req.Topics, topic)
-	if !names(req, "t", noTopic) || names(req, "u", noTopic) {
+	if !namesEntity(req, "t", noTopic) || namesEntity(req, "u", noTopic) {
 		t.Error("names")
 	}
 	frame := kafkaError(req, 7, 29, nil)
 	resp, ok := decodeKafkaResponse(frame, keyProduce, 11).(*kmsg.ProduceResponse)
-	if !ok || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 2 || !refused(resp) {
+	if !ok || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 2 || !hasErrorCode(resp) {
 		t.Fatalf("%+v", resp)
 	}
 	for n, p := range resp.Topics[0].Partitions {
@@ -113,13 +113,13 @@ func FuzzKafkaFrames(f *testing.F) {
 			return
 		}
 		r := parseKafkaRequest(b[:size])
-		r.answered()
+		r.expectsResponse()
 		r.ops()
 		if req := r.decode(); req != nil {
-			names(req, "x", noTopic)
+			namesEntity(req, "x", noTopic)
 		}
 		if resp := decodeKafkaResponse(b[:size], r.key, r.version); resp != nil {
-			refused(resp)
+			hasErrorCode(resp)
 			carriesRecords(resp)
 		}
 	})
@@ -134,8 +134,8 @@ func TestKafkaPumpAllocates(t *testing.T) {
 	k := newKafkaLink(l, &Proxy{Faults: new(fault.Set), Trace: new(proxy.Tracer)})
 	k.toClient = proxy.Writer{Link: l, Conn: discardConn{}}
 	if allocs := testing.AllocsPerRun(1000, func() {
-		k.request(request)
-		k.response(response)
+		k.handleRequest(request)
+		k.handleResponse(response)
 	}); allocs > 0 {
 		t.Errorf("%v allocations per request and response", allocs)
 	}

@@ -46,9 +46,9 @@ func (g *GroupConfigs) Snapshot() map[string]map[string]string {
 	return c
 }
 
-// altered records the group configs of an IncrementalAlterConfigs request that
-// the broker has accepted.
-func (g *GroupConfigs) altered(req *kmsg.IncrementalAlterConfigsRequest, resp *kmsg.IncrementalAlterConfigsResponse) {
+// recordAltered records the group configs of an IncrementalAlterConfigs request
+// that the broker has accepted.
+func (g *GroupConfigs) recordAltered(req *kmsg.IncrementalAlterConfigsRequest, resp *kmsg.IncrementalAlterConfigsResponse) {
 	if req.ValidateOnly {
 		return
 	}

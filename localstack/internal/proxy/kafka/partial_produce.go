@@ -79,8 +79,8 @@ func (k *kafkaLink) sendPartial(r *kafkaRequest) proxy.Action {
 	p := k.partial
 	k.partial = nil
 	action := proxy.AfterDrop(p.injection)
-	if r.answered() {
-		k.sent(kafkaOpen{key: r.key, version: r.version, corr: r.corr, partial: p})
+	if r.expectsResponse() {
+		k.addOpenRequest(openRequest{key: r.key, version: r.version, corr: r.corr, partial: p})
 		action = proxy.Drop // any cut happens after the response
 	}
 	k.toServer.Write(p.frame)

@@ -62,7 +62,7 @@ type kafkaLink struct {
 	session map[string]map[[16]byte]struct{}
 
 	mu   sync.Mutex
-	open []kafkaOpen // requests that await their response, oldest first
+	open []openRequest // requests that await their response, oldest first
 
 	// answering is a lock that is held from removing a request from open until its response
 	// is written, so that an injected response keeps its place in the order. It is a
@@ -71,8 +71,8 @@ type kafkaLink struct {
 	answering chan struct{}
 }
 
-// kafkaOpen is a request that waits for its response.
-type kafkaOpen struct {
+// openRequest is a request that waits for its response.
+type openRequest struct {
 	key, version int16
 	corr         int32
 	group        string           // the group of a ShareFetch
@@ -97,8 +97,8 @@ func newKafkaLink(l *proxy.Link, front *Proxy) *kafkaLink {
 func Serve(l *proxy.Link, front *Proxy) {
 	k := newKafkaLink(l, front)
 	l.Both(
-		func() { proxy.Pump(l.Client, &k.toServer, k.request) },
-		func() { proxy.Pump(l.Server, &k.toClient, k.response); k.sendAuthError() },
+		func() { proxy.Pump(l.Client, &k.toServer, k.handleRequest) },
+		func() { proxy.Pump(l.Server, &k.toClient, k.handleResponse); k.sendAuthError() },
 	)
 }
 
@@ -110,7 +110,7 @@ func (k *kafkaLink) sendAuthError() {
 		return
 	}
 	k.mu.Lock()
-	var last kafkaOpen
+	var last openRequest
 	if n := len(k.open); n > 0 {
 		last = k.open[n-1]
 	}
@@ -124,8 +124,8 @@ func (k *kafkaLink) sendAuthError() {
 	k.Cut()
 }
 
-// request chooses the action for the client's next frame.
-func (k *kafkaLink) request(b []byte) (int, proxy.Action) {
+// handleRequest chooses the action for the client's next frame.
+func (k *kafkaLink) handleRequest(b []byte) (int, proxy.Action) {
 	size := kafkaFrameSize(b, kafkaHeader)
 	if size < 0 {
 		return len(b), proxy.DropAndCut // as Kafka does; the emulator would allocate any size
@@ -144,13 +144,13 @@ func (k *kafkaLink) request(b []byte) (int, proxy.Action) {
 	if k.held != nil {
 		return size, k.forwardDelayed(&r, frame)
 	}
-	open := kafkaOpen{key: r.key, version: r.version, corr: r.corr}
+	open := openRequest{key: r.key, version: r.version, corr: r.corr}
 	k.recordRequest(&open, &r)
-	if k.Faults.HasDeviator() && k.deviate(&open, &r, frame) {
+	if k.Faults.HasDeviator() && k.applyDeviations(&open, &r, frame) {
 		return size, proxy.Drop
 	}
 	for _, i := range k.Faults.Armed() {
-		if !k.concerns(i, &r, open.group) {
+		if !k.faultMatches(i, &r, open.group) {
 			continue
 		}
 		entry, ok := i.TakeEntry(r.entries())
@@ -160,7 +160,7 @@ func (k *kafkaLink) request(b []byte) (int, proxy.Action) {
 		switch i.Fault().Kind {
 		case fault.LoseResponse:
 			open.lost = i
-			k.sent(open)
+			k.addOpenRequest(open)
 			return size, proxy.Forward
 		case fault.Delay:
 			k.held = i
@@ -179,22 +179,22 @@ func (k *kafkaLink) request(b []byte) (int, proxy.Action) {
 		}
 		return size, proxy.AfterDrop(i)
 	}
-	if r.answered() {
-		k.sent(open)
+	if r.expectsResponse() {
+		k.addOpenRequest(open)
 	}
 	return size, proxy.Forward
 }
 
-func (k *kafkaLink) sent(o kafkaOpen) {
+func (k *kafkaLink) addOpenRequest(o openRequest) {
 	k.mu.Lock()
 	k.open = append(k.open, o)
 	k.mu.Unlock()
 }
 
-// concerns reports whether a fault matches a request that the client is
+// faultMatches reports whether a fault matches a request that the client is
 // sending. LoseResponse faults on fetches are matched later, against the
 // response.
-func (k *kafkaLink) concerns(i *fault.Injection, r *kafkaRequest, group string) bool {
+func (k *kafkaLink) faultMatches(i *fault.Injection, r *kafkaRequest, group string) bool {
 	f := i.Fault()
 	if f.API != "" && f.API != kmsg.NameForKey(r.key) {
 		return false
@@ -205,15 +205,15 @@ func (k *kafkaLink) concerns(i *fault.Injection, r *kafkaRequest, group string) 
 	}
 	if f.Kind == fault.LoseResponse {
 		// For a fetch, the fault applies only once the response turns out to contain records.
-		if ops == fault.Receive.Ops() || f.Op == fault.Receive || !r.answered() {
+		if ops == fault.Receive.Ops() || f.Op == fault.Receive || !r.expectsResponse() {
 			return false
 		}
 	}
-	return f.Match == "" || k.matches(f.Match, r.decode(), group)
+	return f.Match == "" || k.matchesEntity(f.Match, r.decode(), group)
 }
 
-func (k *kafkaLink) matches(entity string, msg any, group string) bool {
-	if msg != nil && names(msg, entity, k.Topic) || group == entity {
+func (k *kafkaLink) matchesEntity(entity string, msg any, group string) bool {
+	if msg != nil && namesEntity(msg, entity, k.Topic) || group == entity {
 		return true
 	}
 	k.mu.Lock()
@@ -227,7 +227,7 @@ func (k *kafkaLink) matches(entity string, msg any, group string) bool {
 }
 
 // recordRequest records the parts of a request that are needed to handle its response.
-func (k *kafkaLink) recordRequest(open *kafkaOpen, r *kafkaRequest) {
+func (k *kafkaLink) recordRequest(open *openRequest, r *kafkaRequest) {
 	if r.key == keyShareFetch {
 		open.group = k.recordShareSession(r)
 	}
@@ -268,10 +268,10 @@ func (k *kafkaLink) forwardDelayed(r *kafkaRequest, frame []byte) proxy.Action {
 	case <-k.Done:
 		return proxy.DropAndCut
 	}
-	if r.answered() {
-		open := kafkaOpen{key: r.key, version: r.version, corr: r.corr}
+	if r.expectsResponse() {
+		open := openRequest{key: r.key, version: r.version, corr: r.corr}
 		k.recordRequest(&open, r)
-		k.sent(open)
+		k.addOpenRequest(open)
 	}
 	i.Answered(true) // record this first, because the response may arrive at once
 	k.toServer.Write(frame)
@@ -280,7 +280,7 @@ func (k *kafkaLink) forwardDelayed(r *kafkaRequest, frame []byte) proxy.Action {
 
 // refuse sends an error response to a request, after the responses to earlier requests.
 func (k *kafkaLink) refuse(r *kafkaRequest, code int) {
-	if !r.answered() {
+	if !r.expectsResponse() {
 		return
 	}
 	answer := kafkaError(r.decode(), r.corr, code, k.Brokers())
@@ -295,9 +295,9 @@ func (k *kafkaLink) refuse(r *kafkaRequest, code int) {
 	k.toClient.Write(answer)
 }
 
-// response forwards or drops the broker's next frame. It writes the frame itself, because
-// an injected response may have to follow it.
-func (k *kafkaLink) response(b []byte) (int, proxy.Action) {
+// handleResponse forwards or drops the broker's next frame. It writes the frame
+// itself, because an injected response may have to follow it.
+func (k *kafkaLink) handleResponse(b []byte) (int, proxy.Action) {
 	size := kafkaFrameSize(b, kafkaResponseHeader)
 	if size <= 0 {
 		return size, proxy.Forward
@@ -305,14 +305,14 @@ func (k *kafkaLink) response(b []byte) (int, proxy.Action) {
 	k.answering <- struct{}{}
 	defer func() { <-k.answering }()
 	frame := b[:size]
-	open := k.take(int32(binary.BigEndian.Uint32(frame[4:])))
+	open := k.takeOpenRequest(int32(binary.BigEndian.Uint32(frame[4:])))
 	if open.own {
 		k.toClient.Write(open.behind)
 		return size, proxy.Drop
 	}
 	switch open.key {
 	case keyMetadata, keyCreateTopics, keyAlterConfigs:
-		k.learn(frame, open)
+		k.recordResponse(frame, open)
 	}
 	if rewrite := k.Rewrite[kmsg.Key(open.key)]; rewrite != nil && open.request != nil {
 		if resp := decodeKafkaResponse(frame, open.key, open.version); resp != nil {
@@ -326,7 +326,7 @@ func (k *kafkaLink) response(b []byte) (int, proxy.Action) {
 	if open.refusedAcks != nil {
 		frame = refuseShareAcks(frame, open)
 	}
-	what := k.decide(frame, open)
+	what := k.responseAction(frame, open)
 	if what == proxy.Forward {
 		k.noteDeliveries(frame, open)
 		k.toClient.Write(frame) // if the write fails, the next read fails too
@@ -339,8 +339,8 @@ func (k *kafkaLink) response(b []byte) (int, proxy.Action) {
 	return size, what
 }
 
-// take removes and returns the open request with this correlation ID.
-func (k *kafkaLink) take(corr int32) kafkaOpen {
+// takeOpenRequest removes and returns the open request with this correlation ID.
+func (k *kafkaLink) takeOpenRequest(corr int32) openRequest {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for n, o := range k.open {
@@ -349,14 +349,14 @@ func (k *kafkaLink) take(corr int32) kafkaOpen {
 			return o
 		}
 	}
-	return kafkaOpen{key: -1}
+	return openRequest{key: -1}
 }
 
-// decide chooses the action for a response: Forward, Drop or DropAndCut.
-func (k *kafkaLink) decide(frame []byte, o kafkaOpen) proxy.Action {
+// responseAction chooses the action for a response: Forward, Drop or DropAndCut.
+func (k *kafkaLink) responseAction(frame []byte, o openRequest) proxy.Action {
 	if i := o.lost; i != nil {
 		resp := decodeKafkaResponse(frame, o.key, o.version)
-		i.Answered(resp == nil || !refused(resp))
+		i.Answered(resp == nil || !hasErrorCode(resp))
 		return proxy.AfterDrop(i)
 	}
 	armed := k.Faults.Armed()
@@ -374,7 +374,7 @@ func (k *kafkaLink) decide(frame []byte, o kafkaOpen) proxy.Action {
 				return proxy.Forward
 			}
 		}
-		if (f.Match == "" || names(resp, f.Match, k.Topic) || o.group != "" && o.group == f.Match) && i.Take() {
+		if (f.Match == "" || namesEntity(resp, f.Match, k.Topic) || o.group != "" && o.group == f.Match) && i.Take() {
 			i.Answered(true)
 			return proxy.AfterDrop(i)
 		}
@@ -382,9 +382,9 @@ func (k *kafkaLink) decide(frame []byte, o kafkaOpen) proxy.Action {
 	return proxy.Forward
 }
 
-// learn records the names of topic IDs, because later requests use only the IDs. It also
-// records the group configs that the broker has accepted.
-func (k *kafkaLink) learn(frame []byte, o kafkaOpen) {
+// recordResponse records the names of topic IDs, because later requests use
+// only the IDs. It also records the group configs that the broker has accepted.
+func (k *kafkaLink) recordResponse(frame []byte, o openRequest) {
 	switch r := decodeKafkaResponse(frame, o.key, o.version).(type) {
 	case *kmsg.MetadataResponse:
 		for i := range r.Topics {
@@ -400,7 +400,7 @@ func (k *kafkaLink) learn(frame []byte, o kafkaOpen) {
 		}
 	case *kmsg.IncrementalAlterConfigsResponse:
 		if req, ok := o.request.(*kmsg.IncrementalAlterConfigsRequest); ok {
-			k.Groups.altered(req, r)
+			k.Groups.recordAltered(req, r)
 		}
 	}
 }

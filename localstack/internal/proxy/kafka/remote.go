@@ -38,16 +38,17 @@ func NewRemote(faults *fault.Set, trace *proxy.Tracer, open func(node string, se
 func (n *Remote) Serve(l *proxy.Link) {
 	k := newKafkaLink(l, n.front)
 	l.Both(
-		func() { proxy.Pump(l.Client, &k.toServer, k.request) },
+		func() { proxy.Pump(l.Client, &k.toServer, k.handleRequest) },
 		func() {
-			proxy.Pump(l.Server, &k.toClient, func(b []byte) (int, proxy.Action) { return n.response(k, b) })
+			proxy.Pump(l.Server, &k.toClient, func(b []byte) (int, proxy.Action) { return n.handleResponse(k, b) })
 		},
 	)
 }
 
-// response rewrites the nodes' addresses in a frame and passes it to kafkaLink.response.
-// That method writes the frame itself, so the frame's length may change.
-func (n *Remote) response(k *kafkaLink, b []byte) (int, proxy.Action) {
+// handleResponse rewrites the nodes' addresses in a frame and passes it to
+// kafkaLink.handleResponse. That method writes the frame itself, so the frame's
+// length may change.
+func (n *Remote) handleResponse(k *kafkaLink, b []byte) (int, proxy.Action) {
 	size := kafkaFrameSize(b, kafkaResponseHeader)
 	if size <= 0 {
 		return size, proxy.Forward
@@ -58,7 +59,7 @@ func (n *Remote) response(k *kafkaLink, b []byte) (int, proxy.Action) {
 			frame = kafkaFrame(resp, frame[4:8])
 		}
 	}
-	_, what := k.response(frame)
+	_, what := k.handleResponse(frame)
 	return size, what
 }
 
@@ -94,7 +95,7 @@ func (n *Remote) mayContainAddress(key int16) bool {
 func (n *Remote) rewrite(resp kmsg.Response) bool {
 	changed := false
 	at := func(id int32, host *string, port *int32) {
-		if *host != "" && n.proxied(id, host, port) {
+		if *host != "" && n.substituteProxy(id, host, port) {
 			changed = true
 		}
 	}
@@ -132,9 +133,9 @@ func (n *Remote) rewrite(resp kmsg.Response) bool {
 	return changed
 }
 
-// proxied replaces host and port with those of the node's proxy, which it starts on first
-// use.
-func (n *Remote) proxied(id int32, host *string, port *int32) bool {
+// substituteProxy replaces host and port with those of the node's proxy, which
+// it starts on first use.
+func (n *Remote) substituteProxy(id int32, host *string, port *int32) bool {
 	node := net.JoinHostPort(*host, strconv.Itoa(int(*port)))
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -54,8 +54,8 @@ func newLink(l *proxy.Link, faults *fault.Set, trace *proxy.Tracer) *natsLink {
 func Serve(l *proxy.Link, faults *fault.Set, trace *proxy.Tracer) {
 	n := newLink(l, faults, trace)
 	l.Both(
-		func() { proxy.Pump(l.Client, &n.toServer, n.requests()) },
-		func() { proxy.Pump(l.Server, &n.toClient, natsStep(n.response)) },
+		func() { proxy.Pump(l.Client, &n.toServer, n.requestStep()) },
+		func() { proxy.Pump(l.Server, &n.toClient, natsStep(n.responseAction)) },
 	)
 }
 
@@ -72,17 +72,17 @@ func natsStep(decide func(*natsFrame, []byte) proxy.Action) func([]byte) (int, p
 	}
 }
 
-// requests returns the step function for the client's frames. A message over
+// requestStep returns the step function for the client's frames. A message over
 // the server's size limit is forwarded as it arrives instead of being buffered,
 // so that the server can refuse it as soon as it reads the control line.
-func (n *natsLink) requests() func([]byte) (int, proxy.Action) {
+func (n *natsLink) requestStep() func([]byte) (int, proxy.Action) {
 	var f natsFrame
 	passing := 0 // the bytes that remain of an oversized message
 	return func(b []byte) (int, proxy.Action) {
 		if passing == 0 {
 			size := parseNATS(b, &f)
 			if size > 0 {
-				return size, n.request(&f, b[:size])
+				return size, n.requestAction(&f, b[:size])
 			}
 			if size < 0 || int64(f.size) <= cmp.Or(n.maxPayload.Load(), server.MAX_PAYLOAD_SIZE) {
 				return size, proxy.Forward
@@ -130,8 +130,8 @@ func natsOp(f *natsFrame) fault.Ops {
 	return fault.Publish.Ops()
 }
 
-// request chooses the action for a client's frame. raw is the whole frame.
-func (n *natsLink) request(f *natsFrame, raw []byte) proxy.Action {
+// requestAction chooses the action for a client's frame. raw is the whole frame.
+func (n *natsLink) requestAction(f *natsFrame, raw []byte) proxy.Action {
 	switch f.verb {
 	case natsSub:
 		n.subs[string(f.sid)] = string(f.subject)
@@ -224,8 +224,8 @@ func (n *natsLink) forwardDelayed(i *fault.Injection, raw []byte) {
 	})
 }
 
-// response chooses the action for a server's frame.
-func (n *natsLink) response(f *natsFrame, raw []byte) proxy.Action {
+// responseAction chooses the action for a server's frame.
+func (n *natsLink) responseAction(f *natsFrame, raw []byte) proxy.Action {
 	if f.verb != natsMsg && f.verb != natsHMsg {
 		n.readInfo(raw)
 		return proxy.Forward

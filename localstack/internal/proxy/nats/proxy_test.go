@@ -15,7 +15,7 @@ import (
 func TestPumpPasses(t *testing.T) {
 	chunk := bytes.Repeat([]byte("PUB s.a _INBOX.x.y 5\r\nhello\r\n"), 1000)
 	n := &natsLink{faults: new(fault.Set), trace: new(proxy.Tracer), subs: map[string]string{}}
-	step := n.requests()
+	step := n.requestStep()
 	if allocs := testing.AllocsPerRun(10, func() {
 		for b := chunk; len(b) > 0; {
 			size, what := step(b)

@@ -18,10 +18,10 @@ func ServeRemote(l *proxy.Link, faults *fault.Set, trace *proxy.Tracer) {
 	again := false // this INFO is being handled again, after FlushFirst
 	response := func(f *natsFrame, raw []byte) proxy.Action {
 		if f.verb != natsOther || !bytes.HasPrefix(raw, InfoPrefix) {
-			return n.response(f, raw)
+			return n.responseAction(f, raw)
 		}
 		n.readInfo(raw)
-		alone, ok := withoutOthers(raw)
+		alone, ok := withoutOtherServers(raw)
 		if !ok {
 			return proxy.Forward
 		}
@@ -34,14 +34,14 @@ func ServeRemote(l *proxy.Link, faults *fault.Set, trace *proxy.Tracer) {
 		return proxy.Drop
 	}
 	l.Both(
-		func() { proxy.Pump(l.Client, &n.toServer, n.requests()) },
+		func() { proxy.Pump(l.Client, &n.toServer, n.requestStep()) },
 		func() { proxy.Pump(l.Server, &n.toClient, natsStep(response)) },
 	)
 }
 
-// withoutOthers removes the other servers' addresses from an INFO. ok is false if there
-// are none.
-func withoutOthers(raw []byte) (alone []byte, ok bool) {
+// withoutOtherServers removes the other servers' addresses from an INFO. ok is
+// false if there are none.
+func withoutOtherServers(raw []byte) (alone []byte, ok bool) {
 	var info map[string]json.RawMessage
 	if json.Unmarshal(bytes.TrimPrefix(raw, InfoPrefix), &info) != nil {
 		return nil, false

@@ -101,10 +101,10 @@ func (f *Proxy) handle(_ any, client grpc.ServerStream) error {
 	if f.trace.On() {
 		f.trace.Line(fmt.Sprintf("%s, %d bytes", c.method, len(c.request)))
 	}
-	concerns := func(name string) bool { return f.concerns(c, name) }
+	concerns := func(name string) bool { return f.namesEntity(c, name) }
 	i := f.faults.Strike(pubsubOps(c.method), c.method, concerns)
 	if i == nil {
-		return f.pass(ctx, client, c, concerns)
+		return f.forwardCall(ctx, client, c, concerns)
 	}
 	what := i.Fault()
 	switch what.Kind {
@@ -114,18 +114,18 @@ func (f *Proxy) handle(_ any, client grpc.ServerStream) error {
 		var answer []byte
 		err := f.behind.Invoke(metadata.NewOutgoingContext(f.ctx, md), c.full, &c.request, &answer)
 		i.Answered(err == nil)
-		return f.hold(ctx, what.Cut)
+		return f.withholdResponse(ctx, what.Cut)
 	case fault.LoseRequest:
-		return f.hold(ctx, what.Cut)
+		return f.withholdResponse(ctx, what.Cut)
 	case fault.Cut:
-		return f.hold(ctx, true)
+		return f.withholdResponse(ctx, true)
 	case fault.Error:
 		code := codes.Code(faultCodes.For(what))
 		if code == codes.OK {
 			code = codes.Unavailable
 		}
 		if what.Cut {
-			defer f.cut(ctx)
+			defer f.closeConnection(ctx)
 		}
 		return status.Error(code, "injected fault")
 	}
@@ -138,15 +138,15 @@ func (f *Proxy) handle(_ any, client grpc.ServerStream) error {
 	}
 	i.Answered(true)
 	if what.Cut {
-		defer f.cut(ctx)
+		defer f.closeConnection(ctx)
 	}
-	return f.pass(ctx, client, c, concerns)
+	return f.forwardCall(ctx, client, c, concerns)
 }
 
-// pass forwards a call and its responses.
-func (f *Proxy) pass(ctx context.Context, client grpc.ServerStream, c *pubsubCall, concerns func(string) bool) error {
+// forwardCall forwards a call and its responses.
+func (f *Proxy) forwardCall(ctx context.Context, client grpc.ServerStream, c *pubsubCall, concerns func(string) bool) error {
 	if c.method == "StreamingPull" {
-		return f.stream(ctx, client, c, concerns)
+		return f.forwardStream(ctx, client, c, concerns)
 	}
 	var answer []byte
 	if err := f.behind.Invoke(ctx, c.full, &c.request, &answer); err != nil {
@@ -154,10 +154,10 @@ func (f *Proxy) pass(ctx context.Context, client grpc.ServerStream, c *pubsubCal
 	}
 	switch c.method {
 	case "Pull":
-		if f.faults.Armed() != nil && handsOut(new(pb.PullResponse), answer) {
+		if f.faults.Armed() != nil && hasMessages(new(pb.PullResponse), answer) {
 			if i := f.faults.StrikeHandout(c.method, concerns); i != nil {
 				i.Answered(true)
-				return f.hold(ctx, i.Fault().Cut)
+				return f.withholdResponse(ctx, i.Fault().Cut)
 			}
 		}
 	case "CreateSubscription", "GetSubscription", "UpdateSubscription":
@@ -169,8 +169,8 @@ func (f *Proxy) pass(ctx context.Context, client grpc.ServerStream, c *pubsubCal
 	return client.SendMsg(&answer)
 }
 
-// stream forwards a StreamingPull in both directions.
-func (f *Proxy) stream(ctx context.Context, client grpc.ServerStream, c *pubsubCall, concerns func(string) bool) error {
+// forwardStream forwards a StreamingPull in both directions.
+func (f *Proxy) forwardStream(ctx context.Context, client grpc.ServerStream, c *pubsubCall, concerns func(string) bool) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	server, err := f.behind.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, c.full)
@@ -201,11 +201,11 @@ func (f *Proxy) stream(ctx context.Context, client grpc.ServerStream, c *pubsubC
 			}
 			return err
 		}
-		if f.faults.Armed() != nil && handsOut(new(pb.StreamingPullResponse), m) {
+		if f.faults.Armed() != nil && hasMessages(new(pb.StreamingPullResponse), m) {
 			if i := f.faults.StrikeHandout(c.method, concerns); i != nil {
 				i.Answered(true)
 				if i.Fault().Cut {
-					f.cut(ctx)
+					f.closeConnection(ctx)
 				}
 				continue
 			}
@@ -216,11 +216,11 @@ func (f *Proxy) stream(ctx context.Context, client grpc.ServerStream, c *pubsubC
 	}
 }
 
-// hold withholds the response until the client gives up. If cut is true, it first closes
-// the connection.
-func (f *Proxy) hold(ctx context.Context, cut bool) error {
+// withholdResponse withholds the response until the client gives up. If cut is
+// true, it first closes the connection.
+func (f *Proxy) withholdResponse(ctx context.Context, cut bool) error {
 	if cut {
-		f.cut(ctx)
+		f.closeConnection(ctx)
 	}
 	select {
 	case <-ctx.Done():
@@ -230,16 +230,17 @@ func (f *Proxy) hold(ctx context.Context, cut bool) error {
 	}
 }
 
-// cut closes the connection that a call came on.
-func (f *Proxy) cut(ctx context.Context) {
+// closeConnection closes the connection that a call came on.
+func (f *Proxy) closeConnection(ctx context.Context) {
 	if p, ok := peer.FromContext(ctx); ok {
 		f.disconnect(p.Addr)
 	}
 }
 
-// concerns reports whether a request refers to name, which is the ID or full name of a
-// topic or subscription. A topic also matches the requests for its subscriptions.
-func (f *Proxy) concerns(c *pubsubCall, name string) bool {
+// namesEntity reports whether a request refers to name, which is the ID or full
+// name of a topic or subscription. A topic also matches the requests for its
+// subscriptions.
+func (f *Proxy) namesEntity(c *pubsubCall, name string) bool {
 	m := c.decode()
 	if m == nil {
 		return false
@@ -300,8 +301,8 @@ func namesInProto(m protoreflect.Message, is func(string) bool) bool {
 	return found
 }
 
-// handsOut reports whether a response contains messages.
-func handsOut(m proto.Message, answer []byte) bool {
+// hasMessages reports whether a response contains messages.
+func hasMessages(m proto.Message, answer []byte) bool {
 	if proto.Unmarshal(answer, m) != nil {
 		return false
 	}

@@ -29,26 +29,26 @@ func newRabbitConfirms() *rabbitConfirms {
 	return &rabbitConfirms{low: 1, above: map[uint64]struct{}{}, lost: map[uint64]rabbitLost{}}
 }
 
-// drop records a published message that the proxy doesn't forward, and returns
-// the client's number for it.
-func (c *rabbitConfirms) drop() uint64 {
+// dropMessage records a published message that the proxy doesn't forward, and
+// returns the client's number for it.
+func (c *rabbitConfirms) dropMessage() uint64 {
 	c.sent++
 	c.dropped = append(c.dropped, c.sent)
 	c.holes = true
-	c.done(c.sent)
+	c.markDone(c.sent)
 	return c.sent
 }
 
-// lose records a published message that is forwarded, but whose confirm must be
-// dropped.
-func (c *rabbitConfirms) lose(l rabbitLost) {
+// loseConfirm records a published message that is forwarded, but whose confirm
+// must be dropped.
+func (c *rabbitConfirms) loseConfirm(l rabbitLost) {
 	c.sent++
 	c.holes = true
 	c.lost[c.sent] = l
 }
 
-// client converts the broker's number for a message to the client's.
-func (c *rabbitConfirms) client(tag uint64) uint64 {
+// clientTag converts the broker's number for a message to the client's.
+func (c *rabbitConfirms) clientTag(tag uint64) uint64 {
 	for _, d := range c.dropped {
 		if d <= tag {
 			tag++
@@ -57,7 +57,7 @@ func (c *rabbitConfirms) client(tag uint64) uint64 {
 	return tag
 }
 
-func (c *rabbitConfirms) done(tag uint64) {
+func (c *rabbitConfirms) markDone(tag uint64) {
 	if tag != c.low {
 		c.above[tag] = struct{}{}
 		return
@@ -70,32 +70,32 @@ func (c *rabbitConfirms) done(tag uint64) {
 	}
 }
 
-// doneTo marks all numbers up to tag as confirmed.
-func (c *rabbitConfirms) doneTo(tag uint64) {
+// markDoneUpTo marks all numbers up to tag as confirmed.
+func (c *rabbitConfirms) markDoneUpTo(tag uint64) {
 	for c.low <= tag {
 		if len(c.above) == 0 {
 			c.low = tag + 1
 			return
 		}
-		c.done(c.low)
+		c.markDone(c.low)
 	}
 }
 
-// confirm processes a confirm from the broker. If same is true, the caller
+// handleConfirm processes a confirm from the broker. If same is true, the caller
 // forwards the frame unchanged. Otherwise the result named instead holds the
 // frames that replace it. cut is true if a fault also ends the connection.
-func (c *rabbitConfirms) confirm(channel uint16, m amqp.Method, args []byte) (instead []byte, same, cut bool) {
+func (c *rabbitConfirms) handleConfirm(channel uint16, m amqp.Method, args []byte) (instead []byte, same, cut bool) {
 	d := amqp.NewDecoder(args)
-	tag, multiple := c.client(d.Uint64()), d.Bit()
+	tag, multiple := c.clientTag(d.Uint64()), d.Bit()
 	if d.Err() != nil || tag > c.sent {
 		return nil, true, false // malformed: forward it unchanged
 	}
 	if !c.holes {
 		if !multiple {
-			c.done(tag)
+			c.markDone(tag)
 			return nil, true, false
 		}
-		c.doneTo(tag)
+		c.markDoneUpTo(tag)
 		return nil, true, false
 	}
 	first := tag
@@ -106,7 +106,7 @@ func (c *rabbitConfirms) confirm(channel uint16, m amqp.Method, args []byte) (in
 		if _, was := c.above[n]; was || n < c.low {
 			continue
 		}
-		c.done(n)
+		c.markDone(n)
 		if l, ok := c.lost[n]; ok {
 			delete(c.lost, n)
 			l.injection.Answered(m == amqp.BasicAck)
@@ -125,10 +125,10 @@ func confirmFrame(channel uint16, m amqp.Method, tag uint64) []byte {
 	})
 }
 
-// returned reports whether a basic.return is for a message whose responses are
+// dropsReturn reports whether a basic.return is for a message whose responses are
 // to be dropped. A return has no sequence number, so it is matched by exchange
 // and routing key. It arrives right before its message's confirm.
-func (c *rabbitConfirms) returned(args []byte) bool {
+func (c *rabbitConfirms) dropsReturn(args []byte) bool {
 	if len(c.lost) == 0 {
 		return false
 	}
@@ -144,9 +144,10 @@ func (c *rabbitConfirms) returned(args []byte) bool {
 	return false
 }
 
-// refused is called when the channel closes, after which no confirm can arrive.
-// It records a rejection for each fault that is waiting to drop a confirm.
-func (c *rabbitConfirms) refused() {
+// rejectWaitingFaults is called when the channel closes, after which no confirm
+// can arrive. It records a rejection for each fault that is waiting to drop a
+// confirm.
+func (c *rabbitConfirms) rejectWaitingFaults() {
 	for n, l := range c.lost {
 		l.injection.Answered(false)
 		delete(c.lost, n)

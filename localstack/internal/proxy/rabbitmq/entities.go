@@ -7,8 +7,9 @@ import (
 	"github.com/onceline/onceline/localstack/rabbitmq/amqp"
 )
 
-// hasAnswer reports whether a request has a response that a fault could drop.
-func hasAnswer(ch *rabbitChannel, m amqp.Method, args []byte) bool {
+// hasResponseLocked reports whether a request has a response that a fault could
+// drop.
+func hasResponseLocked(ch *rabbitChannel, m amqp.Method, args []byte) bool {
 	d := amqp.NewDecoder(args)
 	bits := func(strings, n int) bool { // skips some short strings, and returns the last of n bits
 		for range strings {
@@ -56,8 +57,8 @@ func hasAnswer(ch *rabbitChannel, m amqp.Method, args []byte) bool {
 	return !noWait
 }
 
-// answers reports whether the broker's method m is the response to request.
-func answers(m, request amqp.Method) bool {
+// isResponseTo reports whether the broker's method m is the response to request.
+func isResponseTo(m, request amqp.Method) bool {
 	switch request {
 	case amqp.ExchangeUnbind:
 		return m == amqp.ExchangeUnbindOk
@@ -81,12 +82,12 @@ func publishArgs(args []byte) (flags byte, exchange, key string) {
 func (r *rabbitLink) concernsLocked(ch *rabbitChannel, m amqp.Method, args []byte, name string) bool {
 	if m == amqp.BasicPublish {
 		_, exchange, key := publishArgs(args)
-		return name == exchange || name == key || exchange != "" && r.bound(exchange, name)
+		return name == exchange || name == key || exchange != "" && r.isBound(exchange, name)
 	}
 	names := r.entitiesLocked(ch, m, args)
 	switch m {
 	case amqp.BasicAck, amqp.BasicNack, amqp.BasicReject: // a settle also matches the exchanges bound to its queue
-		if slices.ContainsFunc(names, func(queue string) bool { return r.bound(name, queue) }) {
+		if slices.ContainsFunc(names, func(queue string) bool { return r.isBound(name, queue) }) {
 			return true
 		}
 	}
@@ -106,10 +107,10 @@ func (r *rabbitLink) entitiesLocked(ch *rabbitChannel, m amqp.Method, args []byt
 		return []string{string(d.Short())}
 	case amqp.QueueDeclare, amqp.QueuePurge, amqp.QueueDelete, amqp.BasicConsume, amqp.BasicGet:
 		d.Uint16()
-		return []string{ch.named(d.Short())}
+		return []string{ch.resolveQueueName(d.Short())}
 	case amqp.QueueBind, amqp.QueueUnbind:
 		d.Uint16()
-		return []string{ch.named(d.Short()), string(d.Short()), string(d.Short())}
+		return []string{ch.resolveQueueName(d.Short()), string(d.Short()), string(d.Short())}
 	case amqp.ExchangeBind, amqp.ExchangeUnbind:
 		d.Uint16()
 		return []string{string(d.Short()), string(d.Short()), string(d.Short())}
@@ -118,7 +119,7 @@ func (r *rabbitLink) entitiesLocked(ch *rabbitChannel, m amqp.Method, args []byt
 			return []string{queue}
 		}
 	case amqp.BasicAck, amqp.BasicNack, amqp.BasicReject:
-		if queue, ok := ch.source(d.Uint64()); ok {
+		if queue, ok := ch.queueOfDelivery(d.Uint64()); ok {
 			return []string{queue}
 		}
 	}
@@ -130,8 +131,8 @@ func (r *rabbitLink) entitiesLocked(ch *rabbitChannel, m amqp.Method, args []byt
 // very old deliveries by their queue.
 const rabbitRuns = 1 << 14
 
-// delivered records the queue that a delivery came from.
-func (ch *rabbitChannel) delivered(tag uint64, queue string) {
+// recordDelivery records the queue that a delivery came from.
+func (ch *rabbitChannel) recordDelivery(tag uint64, queue string) {
 	if n := len(ch.deliveries); n > 0 && ch.deliveries[n-1].queue == queue {
 		return
 	}
@@ -141,8 +142,9 @@ func (ch *rabbitChannel) delivered(tag uint64, queue string) {
 	ch.deliveries = append(ch.deliveries, rabbitRun{tag, queue})
 }
 
-// source returns the queue of a delivery. Tag 0 means the latest delivery.
-func (ch *rabbitChannel) source(tag uint64) (queue string, ok bool) {
+// queueOfDelivery returns the queue of a delivery. Tag 0 means the latest
+// delivery.
+func (ch *rabbitChannel) queueOfDelivery(tag uint64) (queue string, ok bool) {
 	runs := ch.deliveries
 	n := len(runs)
 	if tag != 0 {

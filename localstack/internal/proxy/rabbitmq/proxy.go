@@ -24,7 +24,7 @@ type Proxy struct {
 // rabbitBinding is a binding from an exchange to a queue.
 type rabbitBinding struct{ exchange, queue string }
 
-func (f *Proxy) bound(exchange, queue string) bool {
+func (f *Proxy) isBound(exchange, queue string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	_, ok := f.bindings[rabbitBinding{exchange, queue}]
@@ -154,9 +154,9 @@ func Serve(l *proxy.Link, front *Proxy) {
 					}
 				}
 				if s.spoken {
-					return s.request(b)
+					return s.handleRequest(b)
 				}
-				return r.request(b)
+				return r.handleRequest(b)
 			})
 		},
 		func() {
@@ -164,9 +164,9 @@ func Serve(l *proxy.Link, front *Proxy) {
 			switch {
 			case !ok:
 			case spoken:
-				r.responses()
+				r.forwardResponses()
 			default:
-				proxy.Pump(l.Server, &r.toClient, s.response)
+				proxy.Pump(l.Server, &r.toClient, s.handleResponse)
 			}
 		},
 	)
@@ -182,8 +182,8 @@ func rabbitFrame(b []byte) (amqp.Frame, int) {
 	return f, n
 }
 
-// method returns a frame's method, or 0 if it is not a method frame.
-func method(f amqp.Frame) amqp.Method {
+// methodOf returns a frame's method, or 0 if it is not a method frame.
+func methodOf(f amqp.Frame) amqp.Method {
 	if f.Type != amqp.FrameMethod || len(f.Payload) < 4 {
 		return 0
 	}
@@ -200,9 +200,9 @@ func methodFrame(channel uint16, m amqp.Method, args func([]byte) []byte) []byte
 	return amqp.EndFrame(b, 0)
 }
 
-// closing builds the frame that closes a channel, or the connection if channel
+// closeFrame builds the frame that closes a channel, or the connection if channel
 // is 0. cause is the method that the frame reports as having failed.
-func closing(channel uint16, code int, cause amqp.Method) []byte {
+func closeFrame(channel uint16, code int, cause amqp.Method) []byte {
 	m := amqp.ChannelClose
 	if channel == 0 {
 		m = amqp.ConnectionClose

@@ -9,8 +9,8 @@ import (
 	"github.com/onceline/onceline/localstack/rabbitmq/amqp"
 )
 
-// request chooses the action for the client's next frame.
-func (r *rabbitLink) request(b []byte) (int, proxy.Action) {
+// handleRequest chooses the action for the client's next frame.
+func (r *rabbitLink) handleRequest(b []byte) (int, proxy.Action) {
 	if !r.greeted {
 		if len(b) < len(amqp.Protocol) {
 			return 0, proxy.Forward
@@ -26,7 +26,7 @@ func (r *rabbitLink) request(b []byte) (int, proxy.Action) {
 		r.toServer.Write(b[:size])
 		return size, proxy.DropAndCut
 	}
-	m := method(f)
+	m := methodOf(f)
 	r.mu.Lock()
 	if m == 0 {
 		what := proxy.Forward
@@ -49,7 +49,7 @@ func (r *rabbitLink) request(b []byte) (int, proxy.Action) {
 	if m == amqp.ChannelOpen {
 		// Keep brokerCloses: after an injected close, the broker's close-ok may still be
 		// outstanding.
-		ch.refused()
+		ch.rejectWaitingFaults()
 		*ch = rabbitChannel{consumers: map[string]string{}, brokerCloses: ch.brokerCloses}
 	}
 	if ch.clientCloses {
@@ -102,7 +102,7 @@ func (r *rabbitLink) injectFaultLocked(ch *rabbitChannel, f amqp.Frame, m amqp.M
 	case fault.LoseResponse:
 		if m == amqp.BasicPublish {
 			_, exchange, key := publishArgs(args)
-			ch.confirms.lose(rabbitLost{inj, exchange, key})
+			ch.confirms.loseConfirm(rabbitLost{inj, exchange, key})
 			return proxy.Forward
 		}
 		ch.lost, ch.lostFor = inj, m
@@ -111,7 +111,7 @@ func (r *rabbitLink) injectFaultLocked(ch *rabbitChannel, f amqp.Frame, m amqp.M
 	case fault.LoseRequest:
 		if m == amqp.BasicPublish {
 			if ch.confirms != nil {
-				ch.confirms.drop()
+				ch.confirms.dropMessage()
 			}
 			ch.sending.begin(proxy.Drop)
 		}
@@ -126,7 +126,7 @@ func (r *rabbitLink) injectFaultLocked(ch *rabbitChannel, f amqp.Frame, m amqp.M
 func (r *rabbitLink) matchFaultLocked(ch *rabbitChannel, m amqp.Method, args []byte) *fault.Injection {
 	api, ops := m.String(), rabbitOps(m)
 	concerns := func(name string) bool { return r.concernsLocked(ch, m, args, name) }
-	if hasAnswer(ch, m, args) {
+	if hasResponseLocked(ch, m, args) {
 		return r.Faults.Strike(ops, api, concerns)
 	}
 	// The request has no response, so skip LoseResponse faults.
@@ -178,7 +178,7 @@ func (r *rabbitLink) refuseLocked(ch *rabbitChannel, id uint16, m amqp.Method, i
 	if m == amqp.BasicPublish {
 		ch.sending.begin(proxy.Drop)
 		if ch.confirms != nil && f.Code == 0 && f.Reason <= fault.Throttled {
-			answer := confirmFrame(id, amqp.BasicNack, ch.confirms.drop())
+			answer := confirmFrame(id, amqp.BasicNack, ch.confirms.dropMessage())
 			r.mu.Unlock()
 			r.sendInjected(id, answer)
 			r.mu.Lock()
@@ -195,11 +195,11 @@ func (r *rabbitLink) refuseLocked(ch *rabbitChannel, id uint16, m amqp.Method, i
 	r.mu.Unlock()
 	defer r.mu.Lock()
 	if hard {
-		r.sendInjected(id, closing(0, code, m))
+		r.sendInjected(id, closeFrame(0, code, m))
 		return proxy.DropAndCut
 	}
-	r.toServer.Write(closing(id, amqp.ReplySuccess, 0))
-	r.sendInjected(id, closing(id, code, m))
+	r.toServer.Write(closeFrame(id, amqp.ReplySuccess, 0))
+	r.sendInjected(id, closeFrame(id, code, m))
 	return proxy.AfterDrop(inj)
 }
 
@@ -237,15 +237,15 @@ func (r *rabbitLink) recordRequestLocked(ch *rabbitChannel, m amqp.Method, args 
 		}
 	case amqp.QueueBind:
 		d.Uint16()
-		queue, exchange := ch.named(d.Short()), string(d.Short())
+		queue, exchange := ch.resolveQueueName(d.Short()), string(d.Short())
 		r.bind(exchange, queue)
 	case amqp.QueueUnbind:
 		d.Uint16()
-		queue, exchange := ch.named(d.Short()), string(d.Short())
+		queue, exchange := ch.resolveQueueName(d.Short()), string(d.Short())
 		r.unbind(exchange, queue)
 	case amqp.BasicConsume:
 		d.Uint16()
-		queue, tag := ch.named(d.Short()), string(d.Short())
+		queue, tag := ch.resolveQueueName(d.Short()), string(d.Short())
 		if tag == "" {
 			ch.unnamed = append(ch.unnamed, queue)
 		} else {
@@ -253,13 +253,13 @@ func (r *rabbitLink) recordRequestLocked(ch *rabbitChannel, m amqp.Method, args 
 		}
 	case amqp.BasicGet:
 		d.Uint16()
-		ch.gets = append(ch.gets, ch.named(d.Short()))
+		ch.gets = append(ch.gets, ch.resolveQueueName(d.Short()))
 	}
 }
 
-// named resolves a request's queue name. An empty name means the channel's last declared
-// queue.
-func (ch *rabbitChannel) named(queue []byte) string {
+// resolveQueueName resolves a request's queue name. An empty name means the
+// channel's last declared queue.
+func (ch *rabbitChannel) resolveQueueName(queue []byte) string {
 	if len(queue) == 0 {
 		return ch.queue
 	}

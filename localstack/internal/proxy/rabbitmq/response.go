@@ -5,10 +5,11 @@ import (
 	"github.com/onceline/onceline/localstack/rabbitmq/amqp"
 )
 
-// responses forwards the broker's frames to the client until either side ends. It differs
-// from proxy.Pump in two ways. It can replace frames, and it writes the frames that it
-// has inspected before any other goroutine can write to the client.
-func (r *rabbitLink) responses() {
+// forwardResponses forwards the broker's frames to the client until either side
+// ends. It differs from proxy.Pump in two ways. It can replace frames, and it
+// writes the frames that it has inspected before any other goroutine can write
+// to the client.
+func (r *rabbitLink) forwardResponses() {
 	buf := make([]byte, proxy.PumpBuffer)
 	var other []byte // the output to send instead of buf, if any frame is changed
 	for have := 0; ; {
@@ -64,7 +65,7 @@ func (r *rabbitLink) responses() {
 // responseLocked chooses the action for a broker's frame. ours holds injected
 // frames to send after that frame, or in its place if it is dropped.
 func (r *rabbitLink) responseLocked(f amqp.Frame) (ours []byte, what proxy.Action) {
-	m := method(f)
+	m := methodOf(f)
 	if m == 0 {
 		ch := r.channels[f.Channel]
 		if ch == nil {
@@ -80,11 +81,11 @@ func (r *rabbitLink) responseLocked(f amqp.Frame) (ours []byte, what proxy.Actio
 	if ch.brokerCloses {
 		return nil, r.brokerMethodWhileClosingLocked(ch, f, m)
 	}
-	if ch.lost != nil && (answers(m, ch.lostFor) || m == amqp.ChannelClose || m == amqp.ConnectionClose) {
+	if ch.lost != nil && (isResponseTo(m, ch.lostFor) || m == amqp.ChannelClose || m == amqp.ConnectionClose) {
 		lost := ch.lost
 		ch.lost = nil
 		r.recordResponseLocked(ch, m, args)
-		lost.Answered(answers(m, ch.lostFor))
+		lost.Answered(isResponseTo(m, ch.lostFor))
 		if m == amqp.BasicGetOk {
 			ch.coming.begin(proxy.Drop)
 		}
@@ -95,7 +96,7 @@ func (r *rabbitLink) responseLocked(f amqp.Frame) (ours []byte, what proxy.Actio
 		if ch.confirms == nil {
 			return nil, proxy.Forward
 		}
-		instead, same, cut := ch.confirms.confirm(f.Channel, m, args)
+		instead, same, cut := ch.confirms.handleConfirm(f.Channel, m, args)
 		switch {
 		case cut:
 			return instead, proxy.DropAndCut
@@ -105,7 +106,7 @@ func (r *rabbitLink) responseLocked(f amqp.Frame) (ours []byte, what proxy.Actio
 		return instead, proxy.Drop
 	case amqp.BasicReturn:
 		what = proxy.Forward
-		if ch.confirms != nil && ch.confirms.returned(args) {
+		if ch.confirms != nil && ch.confirms.dropsReturn(args) {
 			what = proxy.Drop
 		}
 		ch.coming.begin(what)
@@ -115,21 +116,21 @@ func (r *rabbitLink) responseLocked(f amqp.Frame) (ours []byte, what proxy.Actio
 		ch.coming.begin(what)
 		return nil, what
 	case amqp.ChannelClose:
-		ch.refused()
+		ch.rejectWaitingFaults()
 	case amqp.ConnectionClose:
 		for _, ch := range r.channels {
-			ch.refused()
+			ch.rejectWaitingFaults()
 		}
 	}
 	r.recordResponseLocked(ch, m, args)
 	return nil, proxy.Forward
 }
 
-// refused records a rejection for each fault that is waiting for a response on the
-// channel, because none will arrive.
-func (ch *rabbitChannel) refused() {
+// rejectWaitingFaults records a rejection for each fault that is waiting for a
+// response on the channel, because none will arrive.
+func (ch *rabbitChannel) rejectWaitingFaults() {
 	if ch.confirms != nil {
-		ch.confirms.refused()
+		ch.confirms.rejectWaitingFaults()
 	}
 	if ch.lost != nil {
 		ch.lost.Answered(false)
@@ -143,13 +144,13 @@ func (r *rabbitLink) brokerMethodWhileClosingLocked(ch *rabbitChannel, f amqp.Fr
 	switch m {
 	case amqp.ChannelCloseOk:
 		ch.brokerCloses = false
-		ch.refused()
+		ch.rejectWaitingFaults()
 	case amqp.ChannelClose: // the broker closed the channel at the same time, and expects close-ok
 		answer := methodFrame(f.Channel, amqp.ChannelCloseOk, nil)
 		r.Workers.Go(func() { r.toServer.Write(answer) }) // not while mu is held
 	case amqp.BasicAck, amqp.BasicNack:
 		if ch.confirms != nil {
-			ch.confirms.confirm(f.Channel, m, f.Payload[4:])
+			ch.confirms.handleConfirm(f.Channel, m, f.Payload[4:])
 		}
 	case amqp.BasicDeliver, amqp.BasicGetOk, amqp.BasicReturn:
 		ch.coming.begin(proxy.Drop)
@@ -166,7 +167,7 @@ func (r *rabbitLink) deliveryActionLocked(ch *rabbitChannel, m amqp.Method, args
 	} else if len(ch.gets) > 0 {
 		queue, ch.gets = ch.gets[0], ch.gets[1:]
 	}
-	ch.delivered(d.Uint64(), queue)
+	ch.recordDelivery(d.Uint64(), queue)
 	if r.Faults.Armed() == nil {
 		return proxy.Forward
 	}

@@ -82,7 +82,7 @@ func streamFrameSize(b []byte) int {
 // parseStreamFrame reads a whole frame.
 func parseStreamFrame(b []byte) streamFrame {
 	f := streamFrame{key: binary.BigEndian.Uint16(b[4:]), version: binary.BigEndian.Uint16(b[6:]), body: b[8:]}
-	if f.answered() || f.key&streamResponse != 0 && f.key&^streamResponse != streamCredit {
+	if f.expectsResponse() || f.key&streamResponse != 0 && f.key&^streamResponse != streamCredit {
 		if len(f.body) >= 4 {
 			f.correlation, f.body = binary.BigEndian.Uint32(f.body), f.body[4:]
 		}
@@ -97,8 +97,9 @@ func (f *streamFrame) name() string {
 	return fmt.Sprintf("command %d", f.key)
 }
 
-// answered reports whether a request gets a response with its correlation ID.
-func (f *streamFrame) answered() bool {
+// expectsResponse reports whether a request gets a response with its
+// correlation ID.
+func (f *streamFrame) expectsResponse() bool {
 	switch f.key {
 	case streamPublish, streamPublishConfirm, streamPublishError, streamDeliver, streamCredit,
 		streamStoreOffset, streamMetadataUpdate, streamTune, streamHeartbeat:
@@ -125,8 +126,9 @@ func (f *streamFrame) ops() fault.Ops {
 	return 0
 }
 
-// published returns the publisher ID and the publishing IDs in a Publish frame.
-func (f *streamFrame) published() (publisher uint8, ids []uint64) {
+// publishingIDs returns the publisher ID and the publishing IDs in a Publish
+// frame.
+func (f *streamFrame) publishingIDs() (publisher uint8, ids []uint64) {
 	c := streamCursor{b: f.body}
 	publisher = c.u8()
 	for n := c.u32(); n > 0 && !c.bad; n-- {
@@ -145,16 +147,16 @@ func (f *streamFrame) published() (publisher uint8, ids []uint64) {
 	return publisher, ids
 }
 
-// refusal builds an error response to a request. It returns nil if the request has no
-// response.
-func (f *streamFrame) refusal(code uint16) []byte {
+// errorResponse builds an error response to a request. It returns nil if the
+// request has no response.
+func (f *streamFrame) errorResponse(code uint16) []byte {
 	be := binary.BigEndian
 	answer := streamFrame{key: f.key | streamResponse, version: 1}
 	switch f.key {
 	case streamPublish:
-		publisher, ids := f.published()
+		publisher, ids := f.publishingIDs()
 		answer.key = streamPublishError
-		b := append(answer.head(nil), publisher)
+		b := append(answer.appendHeader(nil), publisher)
 		b = be.AppendUint32(b, uint32(len(ids)))
 		for _, id := range ids {
 			b = be.AppendUint16(be.AppendUint64(b, id), code)
@@ -162,10 +164,10 @@ func (f *streamFrame) refusal(code uint16) []byte {
 		return endStreamFrame(b)
 	case streamCredit:
 		c := streamCursor{b: f.body}
-		return endStreamFrame(append(be.AppendUint16(answer.head(nil), code), c.u8()))
+		return endStreamFrame(append(be.AppendUint16(answer.appendHeader(nil), code), c.u8()))
 	case streamMetadata:
 		c := streamCursor{b: f.body}
-		b := be.AppendUint32(answer.head(nil), f.correlation)
+		b := be.AppendUint32(answer.appendHeader(nil), f.correlation)
 		b = be.AppendUint32(b, 0) // no brokers
 		n := c.u32()
 		b = be.AppendUint32(b, n)
@@ -178,10 +180,10 @@ func (f *streamFrame) refusal(code uint16) []byte {
 		}
 		return endStreamFrame(b)
 	}
-	if !f.answered() {
+	if !f.expectsResponse() {
 		return nil
 	}
-	b := be.AppendUint16(be.AppendUint32(answer.head(nil), f.correlation), code)
+	b := be.AppendUint16(be.AppendUint32(answer.appendHeader(nil), f.correlation), code)
 	switch f.key {
 	case streamQuerySequence, streamQueryOffset:
 		b = be.AppendUint64(b, 0)
@@ -191,9 +193,9 @@ func (f *streamFrame) refusal(code uint16) []byte {
 	return endStreamFrame(b)
 }
 
-// head appends the start of a frame with f's key and version. endStreamFrame
-// completes the frame.
-func (f *streamFrame) head(b []byte) []byte {
+// appendHeader appends the start of a frame with f's key and version.
+// endStreamFrame completes the frame.
+func (f *streamFrame) appendHeader(b []byte) []byte {
 	b = append(b, 0, 0, 0, 0)
 	b = binary.BigEndian.AppendUint16(b, f.key)
 	return binary.BigEndian.AppendUint16(b, f.version)

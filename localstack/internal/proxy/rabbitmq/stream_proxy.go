@@ -39,8 +39,8 @@ func newRabbitStream(r *rabbitLink) *rabbitStream {
 	}
 }
 
-// request chooses the action for the client's next frame.
-func (s *rabbitStream) request(b []byte) (int, proxy.Action) {
+// handleRequest chooses the action for the client's next frame.
+func (s *rabbitStream) handleRequest(b []byte) (int, proxy.Action) {
 	size := streamFrameSize(b)
 	if size <= 0 {
 		return size, proxy.Forward
@@ -66,7 +66,7 @@ func (s *rabbitStream) request(b []byte) (int, proxy.Action) {
 	s.held = nil
 	switch inj.Fault().Kind {
 	case fault.LoseResponse:
-		s.lose(&f, inj)
+		s.loseResponse(&f, inj)
 		return size, proxy.Forward
 	case fault.Delay:
 		t := time.NewTimer(inj.Fault().Delay)
@@ -83,7 +83,7 @@ func (s *rabbitStream) request(b []byte) (int, proxy.Action) {
 		if code == 0 {
 			code = streamInternalError
 		}
-		s.toClient.Write(f.refusal(code))
+		s.toClient.Write(f.errorResponse(code))
 	case fault.Cut:
 		return size, proxy.DropAndCut
 	}
@@ -93,11 +93,11 @@ func (s *rabbitStream) request(b []byte) (int, proxy.Action) {
 func (s *rabbitStream) matchFault(f *streamFrame, stream string) *fault.Injection {
 	concerns := func(name string) bool { return name == stream }
 	if f.key == streamPublish { // in this proxy, a fault with Fault.Entry fails the whole frame
-		_, ids := f.published()
+		_, ids := f.publishingIDs()
 		i, _ := s.Faults.StrikeBatch(f.ops(), f.name(), concerns, len(ids))
 		return i
 	}
-	if f.answered() {
+	if f.expectsResponse() {
 		return s.Faults.Strike(f.ops(), f.name(), concerns)
 	}
 	for _, i := range s.Faults.Armed() {
@@ -148,22 +148,22 @@ func (s *rabbitStream) recordRequest(f *streamFrame) string {
 	return ""
 }
 
-// lose records that the fault inj drops the response to a request.
-func (s *rabbitStream) lose(f *streamFrame, inj *fault.Injection) {
+// loseResponse records that the fault inj drops the response to a request.
+func (s *rabbitStream) loseResponse(f *streamFrame, inj *fault.Injection) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if f.key != streamPublish {
 		s.lost[f.correlation] = inj
 		return
 	}
-	publisher, ids := f.published()
+	publisher, ids := f.publishingIDs()
 	for _, id := range ids {
 		s.lostConfirms[rabbitSent{publisher, id}] = inj
 	}
 }
 
-// response forwards, drops or replaces the broker's next frame.
-func (s *rabbitStream) response(b []byte) (int, proxy.Action) {
+// handleResponse forwards, drops or replaces the broker's next frame.
+func (s *rabbitStream) handleResponse(b []byte) (int, proxy.Action) {
 	size := streamFrameSize(b)
 	if size <= 0 {
 		return size, proxy.Forward
@@ -173,7 +173,7 @@ func (s *rabbitStream) response(b []byte) (int, proxy.Action) {
 	case f.key == streamDeliver:
 		return size, s.deliveryAction(&f)
 	case f.key == streamPublishConfirm || f.key == streamPublishError:
-		return size, s.confirm(&f)
+		return size, s.handleConfirm(&f)
 	case f.key&streamResponse != 0:
 		s.mu.Lock()
 		inj := s.lost[f.correlation]
@@ -208,8 +208,8 @@ func (s *rabbitStream) deliveryAction(f *streamFrame) proxy.Action {
 	return proxy.DropAndCut
 }
 
-// confirm removes from a confirm frame the entries that a fault drops.
-func (s *rabbitStream) confirm(f *streamFrame) proxy.Action {
+// handleConfirm removes from a confirm frame the entries that a fault drops.
+func (s *rabbitStream) handleConfirm(f *streamFrame) proxy.Action {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.lostConfirms) == 0 {
@@ -248,13 +248,13 @@ func (s *rabbitStream) confirm(f *streamFrame) proxy.Action {
 		return proxy.Forward
 	}
 	if len(rest) > 0 {
-		out := append(f.head(nil), publisher)
+		out := append(f.appendHeader(nil), publisher)
 		out = binary.BigEndian.AppendUint32(out, uint32(len(rest)/width))
 		s.toClient.Write(endStreamFrame(append(out, rest...)))
 	}
 	what := proxy.Drop
 	for _, inj := range told {
-		if !s.waits(inj) {
+		if !s.awaitsConfirmsLocked(inj) {
 			inj.Answered(f.key == streamPublishConfirm)
 		}
 		if inj.Fault().Cut {
@@ -264,8 +264,9 @@ func (s *rabbitStream) confirm(f *streamFrame) proxy.Action {
 	return what
 }
 
-// waits reports whether more confirms are due for the request that inj matched.
-func (s *rabbitStream) waits(inj *fault.Injection) bool {
+// awaitsConfirmsLocked reports whether more confirms are due for the request
+// that inj matched.
+func (s *rabbitStream) awaitsConfirmsLocked(inj *fault.Injection) bool {
 	for _, other := range s.lostConfirms {
 		if other == inj {
 			return true

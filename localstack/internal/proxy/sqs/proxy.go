@@ -94,22 +94,22 @@ func (f *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	concerns := func(name string) bool { return name == in.queue }
 	i := f.faults.Strike(sqsOps(in.op), in.op, concerns)
 	if i == nil {
-		f.pass(w, r, &in, concerns, false)
+		f.forwardAndRespond(w, r, &in, concerns, false)
 		return
 	}
 	what := i.Fault()
 	switch what.Kind {
 	case fault.LoseRequest:
-		f.hold(r, what.Cut)
+		f.withholdResponse(r, what.Cut)
 	case fault.Cut:
-		f.hold(r, true)
+		f.withholdResponse(r, true)
 	case fault.Error:
 		sqsRefuse(w, what)
 	case fault.LoseResponse:
 		// Use the proxy's context, because the client may give up before the response.
 		resp, answer, err := f.forward(f.ctx, r, &in)
 		i.Answered(err == nil && sqsApplied(in.op, resp.StatusCode, answer))
-		f.hold(r, what.Cut)
+		f.withholdResponse(r, what.Cut)
 	case fault.Delay:
 		t := time.NewTimer(what.Delay)
 		defer t.Stop()
@@ -119,13 +119,13 @@ func (f *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			panic(http.ErrAbortHandler)
 		}
 		i.Answered(true)
-		f.pass(w, r, &in, concerns, what.Cut)
+		f.forwardAndRespond(w, r, &in, concerns, what.Cut)
 	}
 }
 
-// pass forwards a request and returns the response to the client. If cut is true, it
-// aborts the connection instead of responding.
-func (f *Proxy) pass(w http.ResponseWriter, r *http.Request, in *sqsRequest, concerns func(string) bool, cut bool) {
+// forwardAndRespond forwards a request and returns the response to the client.
+// If cut is true, it aborts the connection instead of responding.
+func (f *Proxy) forwardAndRespond(w http.ResponseWriter, r *http.Request, in *sqsRequest, concerns func(string) bool, cut bool) {
 	resp, answer, err := f.forward(r.Context(), r, in)
 	if err != nil || cut {
 		panic(http.ErrAbortHandler) // the server or the client is gone, or the fault cuts the connection
@@ -133,7 +133,7 @@ func (f *Proxy) pass(w http.ResponseWriter, r *http.Request, in *sqsRequest, con
 	if in.op == "ReceiveMessage" && (bytes.Contains(answer, []byte(`"MessageId"`)) || bytes.Contains(answer, []byte("<MessageId>"))) {
 		if i := f.faults.StrikeHandout(in.op, concerns); i != nil {
 			i.Answered(true)
-			f.hold(r, i.Fault().Cut)
+			f.withholdResponse(r, i.Fault().Cut)
 		}
 	}
 	h := w.Header()
@@ -147,9 +147,9 @@ func (f *Proxy) pass(w http.ResponseWriter, r *http.Request, in *sqsRequest, con
 	_, _ = w.Write(answer) // fails only if the client is gone
 }
 
-// hold withholds the response until the client gives up, or aborts the connection at once
-// if cut is true. It never returns.
-func (f *Proxy) hold(r *http.Request, cut bool) {
+// withholdResponse withholds the response until the client gives up, or aborts
+// the connection at once if cut is true. It never returns.
+func (f *Proxy) withholdResponse(r *http.Request, cut bool) {
 	if !cut {
 		select {
 		case <-r.Context().Done():

@@ -8,19 +8,19 @@ import (
 	"strings"
 )
 
-// answer builds a JSON object by appending to a buffer. Each method returns the
-// updated value.
-type answer struct {
+// jsonObject builds a JSON object by appending to a buffer. Each method returns
+// the updated value.
+type jsonObject struct {
 	b     []byte
 	empty bool
 }
 
-func object(b []byte) answer { return answer{append(b, '{'), true} }
+func beginObject(b []byte) jsonObject { return jsonObject{append(b, '{'), true} }
 
-func (o answer) end() []byte { return append(o.b, '}') }
+func (o jsonObject) end() []byte { return append(o.b, '}') }
 
 // key writes a key and its colon. The key must not need escaping.
-func (o answer) key(k string) answer {
+func (o jsonObject) key(k string) jsonObject {
 	if !o.empty {
 		o.b = append(o.b, ',')
 	}
@@ -30,27 +30,27 @@ func (o answer) key(k string) answer {
 }
 
 // plain writes a string member whose value needs no escaping.
-func (o answer) plain(k, v string) answer {
+func (o jsonObject) plain(k, v string) jsonObject {
 	o = o.key(k)
 	o.b = appendPlain(o.b, v)
 	return o
 }
 
-func (o answer) str(k, v string) answer {
+func (o jsonObject) str(k, v string) jsonObject {
 	o = o.key(k)
 	o.b = appendQuoted(o.b, v)
 	return o
 }
 
-// opt writes a string member, unless its value is empty.
-func (o answer) opt(k, v string) answer {
+// optionalStr writes a string member, unless its value is empty.
+func (o jsonObject) optionalStr(k, v string) jsonObject {
 	if v == "" {
 		return o
 	}
 	return o.str(k, v)
 }
 
-func (o answer) num(k string, n int) answer {
+func (o jsonObject) num(k string, n int) jsonObject {
 	o = o.key(k)
 	o.b = strconv.AppendInt(o.b, int64(n), 10)
 	return o
@@ -58,12 +58,12 @@ func (o answer) num(k string, n int) answer {
 
 // pairs writes a member whose value is a map of strings, unless the map is
 // empty.
-func (o answer) pairs(k string, ps []pair) answer {
+func (o jsonObject) pairs(k string, ps []pair) jsonObject {
 	if len(ps) == 0 {
 		return o
 	}
 	o = o.key(k)
-	m := object(o.b)
+	m := beginObject(o.b)
 	for _, p := range ps {
 		if !m.empty {
 			m.b = append(m.b, ',')
@@ -76,7 +76,7 @@ func (o answer) pairs(k string, ps []pair) answer {
 	return o
 }
 
-func (o answer) urls(k string, names []string, in scope, h host) answer {
+func (o jsonObject) urls(k string, names []string, in scope, h host) jsonObject {
 	o = o.key(k)
 	o.b = append(o.b, '[')
 	for i, n := range names {
@@ -112,9 +112,9 @@ func appendSequence(b []byte, seq uint64) []byte {
 	return append(b, d[:]...)
 }
 
-// sent writes the members that describe a sent message: its ID, its checksums
-// and, on a FIFO queue, its sequence number.
-func (o answer) sent(q *queue, m sent) answer {
+// sendResult writes the members that describe a sent message: its ID, its
+// checksums and, on a FIFO queue, its sequence number.
+func (o jsonObject) sendResult(q *queue, m sendResult) jsonObject {
 	o = o.plain("MessageId", m.id).plain("MD5OfMessageBody", m.md5)
 	if m.attrsMD5 != "" {
 		o = o.plain("MD5OfMessageAttributes", m.attrsMD5)
@@ -129,11 +129,11 @@ func (o answer) sent(q *queue, m sent) answer {
 	return o
 }
 
-// results builds the response to a batch request. It lists the successful
+// batchResults builds the response to a batch request. It lists the successful
 // entries first, then the failed ones (SQS-F-14).
-type results struct {
+type batchResults struct {
 	b         []byte
-	object    answer
+	object    jsonObject
 	succeeded int
 	failed    []failedEntry
 }
@@ -143,23 +143,23 @@ type failedEntry struct {
 	err *apiError
 }
 
-func (r *results) ok(e *entry) {
+func (r *batchResults) beginSuccess(e *entry) {
 	if r.succeeded == 0 {
 		r.b = append(r.b, `{"Successful":[`...)
 	} else {
 		r.b = append(r.b, ',')
 	}
 	r.succeeded++
-	r.object = object(r.b).plain("Id", e.id.s)
+	r.object = beginObject(r.b).plain("Id", e.id.s)
 }
 
-func (r *results) close() { r.b = r.object.end() }
+func (r *batchResults) endSuccess() { r.b = r.object.end() }
 
-func (r *results) fail(e *entry, err *apiError) {
+func (r *batchResults) addFailure(e *entry, err *apiError) {
 	r.failed = append(r.failed, failedEntry{e, err})
 }
 
-func (r *results) end() []byte {
+func (r *batchResults) end() []byte {
 	if r.succeeded > 0 {
 		r.b = append(r.b, ']')
 	} else {
@@ -167,8 +167,8 @@ func (r *results) end() []byte {
 	}
 	for i, f := range r.failed {
 		r.b = append(r.b, choose(i == 0, `,"Failed":[`, ",")...)
-		o := object(r.b).plain("Id", f.e.id.s).str("Code", f.err.code).str("Message", f.err.msg).key("SenderFault")
-		r.b = append(strconv.AppendBool(o.b, f.err.sender()), '}')
+		o := beginObject(r.b).plain("Id", f.e.id.s).str("Code", f.err.code).str("Message", f.err.msg).key("SenderFault")
+		r.b = append(strconv.AppendBool(o.b, f.err.isSenderFault()), '}')
 	}
 	if len(r.failed) > 0 {
 		r.b = append(r.b, ']')
@@ -177,15 +177,15 @@ func (r *results) end() []byte {
 }
 
 func appendError(b []byte, e *apiError) []byte {
-	return object(b).plain("__type", e.shape).str("message", e.msg).end()
+	return beginObject(b).plain("__type", e.shape).str("message", e.msg).end()
 }
 
-// append appends the message's JSON for a ReceiveMessage response, with the
+// appendJSON appends the message's JSON for a ReceiveMessage response, with the
 // requested system and message attributes.
-func (h *handed) append(b []byte, q *queue, system, attrs wanted) []byte {
+func (h *delivery) appendJSON(b []byte, q *queue, system, attrs attributeFilter) []byte {
 	m := h.m
-	o := object(b).plain("MessageId", m.id).key("ReceiptHandle")
-	o.b = handle{queue: q.uid, message: m.uid, receive: h.receive, ends: h.ends}.append(append(o.b, '"'))
+	o := beginObject(b).plain("MessageId", m.id).key("ReceiptHandle")
+	o.b = receiptHandle{queue: q.uid, message: m.uid, receive: h.receive, ends: h.ends}.append(append(o.b, '"'))
 	o.b = append(o.b, '"')
 	o = o.plain("MD5OfBody", m.md5).key("Body")
 	if m.escaped {
@@ -194,10 +194,10 @@ func (h *handed) append(b []byte, q *queue, system, attrs wanted) []byte {
 		o.b = appendPlain(o.b, m.body)
 	}
 	if system.all || len(system.names) > 0 {
-		o = h.system(o, q, system)
+		o = h.writeSystemAttributes(o, q, system)
 	}
 	if len(m.attrs) > 0 && (attrs.all || len(attrs.names) > 0) {
-		o = m.attributes(o, attrs)
+		o = m.writeAttributes(o, attrs)
 	}
 	return o.end()
 }
@@ -205,11 +205,11 @@ func (h *handed) append(b []byte, q *queue, system, attrs wanted) []byte {
 // senderID is the SenderId attribute of every message.
 const senderID = "AIDAONCELINEEMULATOR0"
 
-func (h *handed) system(o answer, q *queue, w wanted) answer {
+func (h *delivery) writeSystemAttributes(o jsonObject, q *queue, w attributeFilter) jsonObject {
 	m := h.m
 	was := len(o.b)
 	o = o.key("Attributes")
-	a := object(o.b)
+	a := beginObject(o.b)
 	num := func(name string, n int64) {
 		if w.has(name) {
 			a = a.key(name)
@@ -242,9 +242,9 @@ func (h *handed) system(o answer, q *queue, w wanted) answer {
 	return o
 }
 
-// attributes writes the requested message attributes, and a checksum that
+// writeAttributes writes the requested message attributes, and a checksum that
 // covers only those attributes (SQS-F-64).
-func (m *message) attributes(o answer, w wanted) answer {
+func (m *message) writeAttributes(o jsonObject, w attributeFilter) jsonObject {
 	some := m.attrs
 	sum := m.attrsMD5
 	if !w.all {
@@ -270,7 +270,7 @@ func (m *message) attributes(o answer, w wanted) answer {
 			o.b = append(o.b, ',')
 		}
 		o.b = append(appendQuoted(o.b, a.name), ':')
-		v := object(o.b).str("DataType", a.kind)
+		v := beginObject(o.b).str("DataType", a.kind)
 		if a.binary {
 			v = v.key("BinaryValue")
 			v.b = base64.StdEncoding.AppendEncode(append(v.b, '"'), []byte(a.value))

@@ -49,11 +49,11 @@ func (t *moveTask) stop() {
 	}
 }
 
-func (s *Server) startTask(r *request) (*moveTask, *apiError) {
+func (s *Server) startTaskLocked(r *request) (*moveTask, *apiError) {
 	if !r.source.set {
-		return nil, missing("SourceArn")
+		return nil, missingParameter("SourceArn")
 	}
-	q := s.byARN(r.source.s)
+	q := s.queueByARNLocked(r.source.s)
 	if q == nil {
 		return nil, noResource("The resource that you specified for the SourceArn parameter doesn't exist.")
 	}
@@ -64,9 +64,9 @@ func (s *Server) startTask(r *request) (*moveTask, *apiError) {
 	switch {
 	case !isDLQ:
 		return nil, invalid("Source queue must be configured as a Dead Letter Queue.")
-	case r.destination.set && s.byARN(r.destination.s) == nil:
+	case r.destination.set && s.queueByARNLocked(r.destination.s) == nil:
 		return nil, noResource("The resource that you specified for the DestinationArn parameter doesn't exist.")
-	case r.destination.set && s.byARN(r.destination.s).fifo != q.fifo:
+	case r.destination.set && s.queueByARNLocked(r.destination.s).fifo != q.fifo:
 		return nil, invalid("Source and destination queues must be of the same type.")
 	case r.rate.set && (r.rate.n < 1 || r.rate.n > 500):
 		return nil, invalidValue(itoa(r.rate.n), "MaxNumberOfMessagesPerSecond", "Must be between 1 and 500, if provided.")
@@ -74,10 +74,10 @@ func (s *Server) startTask(r *request) (*moveTask, *apiError) {
 		return nil, invalid("There is already a task running. Only one active task is allowed for a source queue arn at a given time.")
 	}
 	now := s.now()
-	q.tick(now)
+	q.applyTimeouts(now)
 	var id [36]byte
 	uuid(&id)
-	t := &moveTask{id: string(id[:]), source: q, destination: r.destination.s, rate: r.rate.n, status: taskRunning, started: now, toMove: q.visible(), last: q.uids}
+	t := &moveTask{id: string(id[:]), source: q, destination: r.destination.s, rate: r.rate.n, status: taskRunning, started: now, toMove: q.visibleCount(), last: q.uids}
 	if q.task != nil {
 		q.past = append(q.past, q.task)
 		if len(q.past) >= maxTasksListed {
@@ -85,16 +85,16 @@ func (s *Server) startTask(r *request) (*moveTask, *apiError) {
 		}
 	}
 	q.task = t
-	s.step(t)
+	s.advanceTaskLocked(t)
 	return t, nil
 }
 
-// step moves as many of the task's messages as its rate allows. If more remain,
-// it schedules itself to run again in a second.
-func (s *Server) step(t *moveTask) {
+// advanceTaskLocked moves as many of the task's messages as its rate allows. If
+// more remain, it schedules itself to run again in a second.
+func (s *Server) advanceTaskLocked(t *moveTask) {
 	now := s.now()
 	q := t.source
-	q.tick(now)
+	q.applyTimeouts(now)
 	n := 0
 	var next *message
 	for m := q.first; m != nil && m.uid <= t.last; m = next {
@@ -107,33 +107,33 @@ func (s *Server) step(t *moveTask) {
 				s.mu.Lock()
 				defer s.mu.Unlock()
 				if t.status == taskRunning && !q.deleted {
-					s.step(t)
+					s.advanceTaskLocked(t)
 				}
 			})
-			q.after(now)
+			q.notifyWaiters(now)
 			return
 		}
-		if !s.redrive(t, m, now) {
+		if !s.redriveLocked(t, m, now) {
 			t.status = taskFailed
-			q.after(now)
+			q.notifyWaiters(now)
 			return
 		}
 		n++
 		t.moved++
 	}
 	t.status = taskCompleted
-	q.after(now)
+	q.notifyWaiters(now)
 }
 
-// redrive moves one message to its destination, where it counts as a new
+// redriveLocked moves one message to its destination, where it counts as a new
 // message (SQS-F-37). If there is no such queue, it sets t.failed and returns
 // false.
-func (s *Server) redrive(t *moveTask, m *message, now int64) bool {
+func (s *Server) redriveLocked(t *moveTask, m *message, now int64) bool {
 	arn := t.destination
 	if arn == "" {
 		arn = m.source
 	}
-	to := s.byARN(arn)
+	to := s.queueByARNLocked(arn)
 	switch {
 	case arn == "":
 		t.failed = "CouldNotDetermineMessageSource"
@@ -142,7 +142,7 @@ func (s *Server) redrive(t *moveTask, m *message, now int64) bool {
 		t.failed = noQueue().code
 		return false
 	}
-	t.source.bury(m, now)
+	t.source.dropReceived(m, now)
 	moved := *m
 	var id [36]byte
 	uuid(&id)
@@ -151,22 +151,22 @@ func (s *Server) redrive(t *moveTask, m *message, now int64) bool {
 	moved.inGroup, moved.gprev, moved.gnext = nil, nil, nil
 	moved.source, moved.firstAt, moved.takenAt = "", 0, 0
 	moved.sentAt, moved.enqueuedAt, moved.visibleAt = now, now, now
-	to.tick(now)
+	to.applyTimeouts(now)
 	to.add(&moved, now)
-	to.after(now)
+	to.notifyWaiters(now)
 	return true
 }
 
-func (s *Server) cancelTask(r *request) (*moveTask, *apiError) {
+func (s *Server) cancelTaskLocked(r *request) (*moveTask, *apiError) {
 	if !r.task.set {
-		return nil, missing("TaskHandle")
+		return nil, missingParameter("TaskHandle")
 	}
 	var h taskHandle
 	raw, err := base64.StdEncoding.DecodeString(r.task.s)
 	if err != nil || json.Unmarshal(raw, &h) != nil || h.Task == "" {
 		return nil, invalid("Value for parameter TaskHandle is invalid.")
 	}
-	q := s.byARN(h.Source)
+	q := s.queueByARNLocked(h.Source)
 	if q == nil {
 		return nil, noResource("The resource that you specified for the SourceArn parameter doesn't exist.")
 	}
@@ -188,12 +188,12 @@ func (s *Server) cancelTask(r *request) (*moveTask, *apiError) {
 
 func notRunning() *apiError { return invalid("Only active tasks can be cancelled.") }
 
-// listTasks returns the latest tasks of a queue, the newest first.
-func (s *Server) listTasks(r *request) ([]*moveTask, *apiError) {
+// listTasksLocked returns the latest tasks of a queue, the newest first.
+func (s *Server) listTasksLocked(r *request) ([]*moveTask, *apiError) {
 	if !r.source.set {
-		return nil, missing("SourceArn")
+		return nil, missingParameter("SourceArn")
 	}
-	q := s.byARN(r.source.s)
+	q := s.queueByARNLocked(r.source.s)
 	if q == nil {
 		return nil, noResource("The resource that you specified for the SourceArn parameter doesn't exist.")
 	}

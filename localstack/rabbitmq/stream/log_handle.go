@@ -38,7 +38,7 @@ func (l Log) Arguments() map[string]string { return maps.Clone(l.stream.args) }
 func (l Log) Len() int64 {
 	l.server.mu.Lock()
 	defer l.server.mu.Unlock()
-	return l.stream.messages()
+	return l.stream.messageCount()
 }
 
 // Append stores a message, which stream clients expect to be encoded as AMQP 1.0.
@@ -53,7 +53,7 @@ func (l Log) Delete() {
 	l.server.mu.Lock()
 	defer l.server.mu.Unlock()
 	if l.server.streams[l.stream.key] == l.stream {
-		l.server.drop(l.stream)
+		l.server.dropStreamLocked(l.stream)
 	}
 }
 
@@ -67,13 +67,13 @@ func (l Log) Watch(f func()) {
 }
 
 // Last returns the offset of the last chunk of messages.
-func (l Log) Last() uint64 { return l.find(spec{kind: specLast}) }
+func (l Log) Last() uint64 { return l.find(offsetSpec{kind: specLast}) }
 
 // Next returns the offset that the next write to the stream will have.
-func (l Log) Next() uint64 { return l.find(spec{kind: specNext}) }
+func (l Log) Next() uint64 { return l.find(offsetSpec{kind: specNext}) }
 
 // At returns the offset of the first chunk stored at or after t.
-func (l Log) At(t time.Time) uint64 { return l.find(spec{specTimestamp, uint64(t.UnixMilli())}) }
+func (l Log) At(t time.Time) uint64 { return l.find(offsetSpec{specTimestamp, uint64(t.UnixMilli())}) }
 
 // Since returns the offset of the first chunk that is no older than age, such
 // as "1h" or "7D". It returns false if age is invalid.
@@ -82,10 +82,10 @@ func (l Log) Since(age string) (uint64, bool) {
 	return l.At(l.server.clock.Now().Add(-d)), ok
 }
 
-func (l Log) find(p spec) uint64 {
+func (l Log) find(p offsetSpec) uint64 {
 	l.server.mu.Lock()
 	defer l.server.mu.Unlock()
-	return l.stream.find(p)
+	return l.stream.startOffset(p)
 }
 
 // Record is a stored message. Data must not be changed.
