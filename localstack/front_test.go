@@ -148,7 +148,7 @@ func TestFrontRefuses(t *testing.T) {
 	dead := testnet.Refusing(t)
 	for name, c := range map[string]struct{ broker, address, want string }{
 		"a NATS with TLS": {localstack.NATSName, says(t, `INFO {"tls_required":true}`+"\r\n"), localstack.ErrNoFront.Error()},
-		"no NATS":         {localstack.NATSName, says(t, "220 mail\r\n"), "doesn't speak its protocol"},
+		"no NATS":         {localstack.NATSName, says(t, "220 mail\r\n"), "did not greet with a valid INFO line"},
 		"Service Bus":     {localstack.ServiceBusName, says(t, ""), localstack.ErrNoFront.Error()},
 		"nobody":          {localstack.KafkaName, dead, "refused"},
 		"one of two":      {localstack.KafkaName, says(t, "") + "," + dead, "refused"},

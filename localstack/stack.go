@@ -46,7 +46,7 @@ func StartOn(ctx context.Context, network *memnet.Network, names ...string) (*St
 	}
 	for i, name := range names {
 		if !slices.Contains(Names(), name) {
-			return nil, fmt.Errorf("localstack: no emulator named %q, there are %s", name, strings.Join(Names(), ", "))
+			return nil, fmt.Errorf("localstack: no emulator named %q; choose from %s", name, strings.Join(Names(), ", "))
 		}
 		if slices.Contains(names[:i], name) {
 			return nil, fmt.Errorf("localstack: emulator %q is named twice", name)
@@ -78,7 +78,7 @@ func StartWith(ctx context.Context, o Options) (*Stack, error) {
 		}
 	}
 	if len(names) < len(o.Ports) {
-		return nil, fmt.Errorf("localstack: there are only the emulators %s", strings.Join(Names(), ", "))
+		return nil, fmt.Errorf("localstack: Options.Ports names an unknown emulator; choose from %s", strings.Join(Names(), ", "))
 	}
 	return startAll(ctx, names, o)
 }

@@ -85,7 +85,7 @@ func (p *parser) parseYAML(text []byte) (*node, error) {
 	err := d.Decode(&doc)
 	if err == nil {
 		if err = d.Decode(&second); err == nil {
-			return nil, position{p.file, second.Line}.errorf("a second YAML document; use one per file")
+			return nil, position{p.file, second.Line}.errorf("the file has a second YAML document; use one per file")
 		}
 	}
 	if err != io.EOF {

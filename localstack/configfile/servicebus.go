@@ -77,7 +77,7 @@ func (s *busSection) addMicrosoft(root *node) error {
 	}
 	for i, namespace := range file.UserConfig.Namespaces {
 		if i > 0 {
-			return namespace.At.errorf("a second namespace; the emulator has only one")
+			return namespace.At.errorf("the file declares a second namespace; the emulator has only one")
 		}
 		s.Queues, s.Topics = append(s.Queues, namespace.Queues...), append(s.Topics, namespace.Topics...)
 	}

@@ -68,7 +68,7 @@ func (b *backend) Start(ctx context.Context, dir string) error {
 		b.port.Store(int32(addr.Port))
 	} else if c.Network == nil {
 		s.Shutdown()
-		return errors.New("localstack: nats: server does not listen")
+		return errors.New("localstack: nats: the server started without a TCP listener")
 	}
 	b.server.Store(s)
 	return nil

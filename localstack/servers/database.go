@@ -154,7 +154,7 @@ func runInitOnce(dir string, c serverCommand) error {
 	if _, err := os.Stat(mark); err == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeoutCause(context.Background(), serverReadyTimeout, fmt.Errorf("not done within %v", serverReadyTimeout))
+	ctx, cancel := context.WithTimeoutCause(context.Background(), serverReadyTimeout, fmt.Errorf("initialising the data directory took longer than %v", serverReadyTimeout))
 	defer cancel()
 	p, err := c.run()
 	if err != nil {

@@ -229,7 +229,7 @@ func (f *Fronted) Address() string {
 // removed. See localstack.Emulator.
 func (f *Fronted) Inject(what fault.Fault) *fault.Injection {
 	if f.bytes {
-		return f.e.Faults.Inject(what, fmt.Errorf("%w: it passes bytes", ErrNoFront))
+		return f.e.Faults.Inject(what, fmt.Errorf("%w parses requests, because FrontBytes is set", ErrNoFront))
 	}
 	return f.e.Inject(what)
 }
@@ -299,10 +299,10 @@ func checkNATSPlaintext(c net.Conn) error {
 	}
 	body, ok := bytes.CutPrefix(line, natsproxy.InfoPrefix)
 	if !ok || json.Unmarshal(body, &info) != nil {
-		return fmt.Errorf("localstack: nats: %s doesn't speak its protocol", c.RemoteAddr())
+		return fmt.Errorf("localstack: nats: %s did not greet with a valid INFO line; check that it is a NATS server", c.RemoteAddr())
 	}
 	if info.TLS {
-		return fmt.Errorf("%w: the NATS at %s wants TLS", ErrNoFront, c.RemoteAddr())
+		return fmt.Errorf("%w: the NATS server at %s requires TLS; use FrontBytes", ErrNoFront, c.RemoteAddr())
 	}
 	return nil
 }

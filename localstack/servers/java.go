@@ -100,7 +100,7 @@ func (c *serverConfig) classPath(ctx context.Context, who string, pom []byte) (s
 	}
 	b, err := os.ReadFile(out)
 	if err != nil {
-		return "", fmt.Errorf("localstack: %s: Maven resolved nothing: %w", who, err)
+		return "", fmt.Errorf("localstack: %s: Maven wrote no class path: %w", who, err)
 	}
 	path := string(bytes.TrimSpace(b))
 	if err := writeFileAtomically(file, []byte(path)); err != nil {

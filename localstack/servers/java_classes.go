@@ -151,7 +151,7 @@ func checksum(file string) (string, error) {
 // but the JVM writes no archive, create records that, so that no process tries
 // again.
 func (a *classArchive) create(ctx context.Context, prefix string) (string, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, archiveTimeout, fmt.Errorf("not done within %v", archiveTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, archiveTimeout, fmt.Errorf("creating the class archive took longer than %v", archiveTimeout))
 	defer cancel()
 	dir, err := os.MkdirTemp(filepath.Dir(prefix), a.name+"-making-")
 	if err != nil {

@@ -162,7 +162,7 @@ func (k *KafkaServer) Replication(ctx context.Context, topic string, partition i
 		case agreed == nil:
 			agreed = &r
 		case *agreed != r:
-			return Replication{}, fmt.Errorf("localstack: kafka: replication of %s: the nodes don't agree", topic)
+			return Replication{}, fmt.Errorf("localstack: kafka: replication of %s: the nodes report different leaders or in-sync replicas", topic)
 		}
 	}
 	if agreed == nil {

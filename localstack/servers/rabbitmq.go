@@ -297,5 +297,5 @@ func (b *rabbitServer) eval(ctx context.Context, expression string) (string, err
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
-	return "", fmt.Errorf("no node answers: %w: %s", err, strings.TrimSpace(complained.String()))
+	return "", fmt.Errorf("no node responded: %w: %s", err, strings.TrimSpace(complained.String()))
 }

@@ -162,7 +162,7 @@ func (c *RedisCluster) Await(ctx context.Context) error {
 				last = err.Error()
 			}
 			if !pauseFor(ctx, serverPollInterval) {
-				return fmt.Errorf("localstack: redis: node %d: %w; it said: %s", n, context.Cause(ctx), last)
+				return fmt.Errorf("localstack: redis: node %d: %w; its last reply was: %s", n, context.Cause(ctx), last)
 			}
 		}
 	}
@@ -211,7 +211,7 @@ func redisCommand(ctx context.Context, port int, command string) (string, error)
 	}
 	n, err := strconv.Atoi(rest)
 	if err != nil || n < 0 || n > 1<<20 {
-		return "", fmt.Errorf("a string of %q bytes", rest)
+		return "", fmt.Errorf("the reply has the invalid bulk string length %q", rest)
 	}
 	b := make([]byte, n)
 	_, err = io.ReadFull(r, b)

@@ -72,7 +72,7 @@ func (c *conn) handshake() error {
 	}
 	c.sendProtocolHeader(amqp.ProtocolAMQP)
 	if p != amqp.ProtocolAMQP { // the header above told the client which protocol is supported
-		return fmt.Errorf("%w: protocol %d", amqp.ErrSyntax, p)
+		return fmt.Errorf("%w: the protocol header has the unsupported protocol ID %d", amqp.ErrSyntax, p)
 	}
 	return nil
 }
@@ -96,7 +96,7 @@ func (c *conn) negotiateSASL() error {
 	r := amqp.NewReader(f.Body)
 	code, fields, err := r.Composite()
 	if err != nil || f.Type != amqp.FrameSASL || code != amqp.CodeSASLInit {
-		return fmt.Errorf("%w: no SASL init: 0x%x %v", amqp.ErrSyntax, code, err)
+		return fmt.Errorf("%w: expected a SASL init frame, got descriptor 0x%x: %v", amqp.ErrSyntax, code, err)
 	}
 	mechanism, response := fields.Text(), fields.Text()
 	if err := fields.Err(); err != nil {
@@ -197,7 +197,7 @@ func (c *conn) handleFrame(f amqp.Frame) error {
 		c.endSession(ch)
 		return nil
 	}
-	return fmt.Errorf("%w: performative 0x%x", amqp.ErrSyntax, code)
+	return fmt.Errorf("%w: unknown performative 0x%x", amqp.ErrSyntax, code)
 }
 
 func (c *conn) handleOpen(fields *amqp.Fields) error {

@@ -98,7 +98,7 @@ func (ch *channel) collectTransfer(t amqp.Transfer, payload []byte) (*link, []by
 		}
 		return nil, nil, nil
 	case !l.receives:
-		return nil, nil, notAllowed("a transfer on a link that receives")
+		return nil, nil, notAllowed("the client sent a transfer on a link that it attached as a receiver")
 	case l.partial == nil && l.credit == 0:
 		l.detach(amqp.Error{Condition: "amqp:link:transfer-limit-exceeded", Description: "A transfer came without credit."})
 		return nil, nil, nil

@@ -201,7 +201,7 @@ func (e *Core) AtNode(n int, do func() error) error {
 	}
 	defer e.Unlock()
 	if n < 0 || n >= len(e.Proxies) {
-		return fmt.Errorf("localstack: %s: no node %d, there are %d", e.Broker, n, len(e.Proxies))
+		return fmt.Errorf("localstack: %s: no node %d; the cluster has %d nodes, counted from 0", e.Broker, n, len(e.Proxies))
 	}
 	return do()
 }

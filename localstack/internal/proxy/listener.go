@@ -178,7 +178,7 @@ func (f *Listener) End(ctx context.Context) error {
 	for _, c := range conns {
 		_ = c.Close()
 	}
-	return WaitFor(ctx, "the front's connections", f.wg.Wait)
+	return WaitFor(ctx, "the listener's connections", f.wg.Wait)
 }
 
 // listenerConn is a client's connection as the broker sees it.

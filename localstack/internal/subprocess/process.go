@@ -144,7 +144,7 @@ func awaitReady(ctx context.Context, line <-chan string, sendErr error) ([]int, 
 		}
 		var ports []int
 		if err := json.Unmarshal([]byte(rest), &ports); err != nil || len(ports) == 0 {
-			return nil, fmt.Errorf("its ports are %q", strings.TrimSpace(rest))
+			return nil, fmt.Errorf("it reported the invalid port list %q", strings.TrimSpace(rest))
 		}
 		return ports, nil
 	case <-ctx.Done():

@@ -48,7 +48,7 @@ func (e *FrameError) Error() string {
 	if e.Max > 0 {
 		return fmt.Sprintf("amqp: frame of %d bytes is larger than the %d allowed", e.Size, e.Max)
 	}
-	return fmt.Sprintf("amqp: frame ends with %#x", e.End)
+	return fmt.Sprintf("amqp: frame ends with %#x instead of the frame end marker 0xce", e.End)
 }
 
 // ParseFrame parses the first frame of b and returns its length in bytes. If b

@@ -54,7 +54,7 @@ func (r *Reader) descriptor() (uint64, error) {
 			return code, nil
 		}
 	}
-	return 0, fmt.Errorf("%w: descriptor of constructor 0x%02x", ErrSyntax, c)
+	return 0, fmt.Errorf("%w: a descriptor with constructor 0x%02x is neither a ulong nor a known symbol", ErrSyntax, c)
 }
 
 // symbolic maps the descriptors that peers may send as symbols to their codes.
@@ -136,7 +136,7 @@ func (f *Fields) Uint() (uint64, bool) {
 func (f *Fields) Uint32() uint32 {
 	v, _ := f.Uint()
 	if v > 1<<32-1 && f.err == nil {
-		f.err = fmt.Errorf("%w: %d in a field of 32 bits", ErrSyntax, v)
+		f.err = fmt.Errorf("%w: the value %d does not fit in a 32-bit field", ErrSyntax, v)
 		return 0
 	}
 	return uint32(v)

@@ -57,7 +57,7 @@ func (fr *FrameReader) Protocol() (byte, error) {
 		return 0, err
 	}
 	if string(h[:4]) != "AMQP" || h[5] != 1 || h[6] != 0 || h[7] != 0 {
-		return 0, fmt.Errorf("%w: protocol header %q", ErrSyntax, h[:])
+		return 0, fmt.Errorf("%w: the protocol header %q is not that of AMQP 1.0", ErrSyntax, h[:])
 	}
 	return h[4], nil
 }
@@ -74,10 +74,10 @@ func (fr *FrameReader) Next() (Frame, error) {
 	}
 	skip := int(h[4]) * 4
 	if skip < headerSize || skip > int(n) {
-		return Frame{}, fmt.Errorf("%w: data offset %d in a frame of %d bytes", ErrSyntax, h[4], n)
+		return Frame{}, fmt.Errorf("%w: invalid data offset %d in a frame of %d bytes", ErrSyntax, h[4], n)
 	}
 	if h[5] != FrameAMQP && h[5] != FrameSASL {
-		return Frame{}, fmt.Errorf("%w: frame type %d", ErrSyntax, h[5])
+		return Frame{}, fmt.Errorf("%w: unknown frame type %d", ErrSyntax, h[5])
 	}
 	if cap(fr.buf) < int(n) {
 		fr.buf = make([]byte, n)

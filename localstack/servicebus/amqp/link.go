@@ -78,7 +78,7 @@ func (a *Attach) readSource() error {
 	r := NewReader(a.Source)
 	code, f, err := r.Composite()
 	if err != nil || code != codeSource {
-		return fmt.Errorf("%w: source 0x%x: %v", ErrSyntax, code, err)
+		return fmt.Errorf("%w: the source of an attach is invalid (descriptor 0x%x): %v", ErrSyntax, code, err)
 	}
 	a.SourceAddress, _ = f.Any().(string)
 	f.Skip(6)
@@ -113,7 +113,7 @@ func (a *Attach) readTarget() error {
 		return nil
 	}
 	if code != codeTarget {
-		return fmt.Errorf("%w: target 0x%x", ErrSyntax, code)
+		return fmt.Errorf("%w: the target of an attach has the unknown descriptor 0x%x", ErrSyntax, code)
 	}
 	a.TargetAddress, _ = f.Any().(string)
 	return f.Err()

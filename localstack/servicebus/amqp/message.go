@@ -284,7 +284,7 @@ func ReadIDs(raw Raw) (id, group string, hasGroup bool, err error) {
 	f.Uint()
 	f.Bytes() // group to reply to
 	if f.err == nil && f.n > 0 {
-		f.err = fmt.Errorf("%w: %d fields too many", ErrSyntax, f.n)
+		f.err = fmt.Errorf("%w: the properties section has %d fields too many", ErrSyntax, f.n)
 	}
 	return id, string(g), ok, f.Err()
 }
@@ -315,7 +315,7 @@ func idText(v Raw) (string, error) {
 	case []byte:
 		return string(x), nil
 	}
-	return "", fmt.Errorf("%w: a message ID that is a %T", ErrSyntax, x)
+	return "", fmt.Errorf("%w: a message ID can't have the type %T", ErrSyntax, x)
 }
 
 // String returns the usual notation of a UUID.

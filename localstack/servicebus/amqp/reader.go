@@ -61,7 +61,7 @@ func (r *Reader) payload(c byte) ([]byte, error) {
 		}
 		return r.take(sizeToInt(n))
 	}
-	return nil, fmt.Errorf("%w: constructor 0x%02x", ErrSyntax, c)
+	return nil, fmt.Errorf("%w: unknown constructor 0x%02x", ErrSyntax, c)
 }
 
 // sizeToInt converts a 32-bit size to an int, or returns -1 if it is too large.
@@ -131,7 +131,7 @@ func (r *Reader) checkBody(c byte, depth int) error {
 		return nil
 	case codeBoolean:
 		if p[0] > 1 {
-			return fmt.Errorf("%w: boolean %d", ErrSyntax, p[0])
+			return fmt.Errorf("%w: a boolean must be 0 or 1, not %d", ErrSyntax, p[0])
 		}
 		return nil
 	case codeList8, codeList32, codeMap8, codeMap32:
@@ -140,7 +140,7 @@ func (r *Reader) checkBody(c byte, depth int) error {
 		return checkArray(p, c, depth)
 	}
 	if !isPrimitive(c) {
-		return fmt.Errorf("%w: constructor 0x%02x", ErrSyntax, c)
+		return fmt.Errorf("%w: unknown constructor 0x%02x", ErrSyntax, c)
 	}
 	return nil
 }
@@ -155,7 +155,7 @@ func checkCompound(p []byte, c byte, depth int) error {
 		return err
 	}
 	if n > len(in.b) || c&0xf == 1 && n%2 != 0 {
-		return fmt.Errorf("%w: %d elements in %d bytes", ErrSyntax, n, len(in.b))
+		return fmt.Errorf("%w: the element count %d is invalid for %d bytes", ErrSyntax, n, len(in.b))
 	}
 	for range n {
 		if err := in.check(depth + 1); err != nil {
@@ -186,7 +186,7 @@ func checkArray(p []byte, c byte, depth int) error {
 		return err
 	}
 	if n > len(in.b) && (k>>4 != 4 || n > maxEmpty) {
-		return fmt.Errorf("%w: %d elements in %d bytes", ErrSyntax, n, len(in.b))
+		return fmt.Errorf("%w: the element count %d is invalid for %d bytes", ErrSyntax, n, len(in.b))
 	}
 	for range n {
 		if err := in.checkBody(k, depth+1); err != nil {
@@ -207,7 +207,7 @@ func (r *Reader) arrayConstructor() (byte, error) {
 		return 0, err
 	}
 	if !isPrimitive(k) {
-		return 0, fmt.Errorf("%w: array of constructor 0x%02x", ErrSyntax, k)
+		return 0, fmt.Errorf("%w: an array's elements have the unsupported constructor 0x%02x", ErrSyntax, k)
 	}
 	return k, nil
 }

@@ -24,7 +24,7 @@ func ReadPairs(raw Raw) (Pairs, error) {
 	}
 	f := Fields{r: Reader{p}}
 	if f.n, err = f.r.count(c); err == nil && f.n%2 != 0 {
-		err = fmt.Errorf("%w: a map of %d values", ErrSyntax, f.n)
+		err = fmt.Errorf("%w: a map has an odd number of keys and values (%d)", ErrSyntax, f.n)
 	}
 	return Pairs{f}, err
 }

@@ -49,7 +49,7 @@ func readState(raw Raw) (State, error) {
 	case stateTransactional:
 		s.Transactional = true
 	default:
-		return State{}, fmt.Errorf("%w: delivery state 0x%x", ErrSyntax, code)
+		return State{}, fmt.Errorf("%w: unknown delivery state 0x%x", ErrSyntax, code)
 	}
 	return s, f.Err()
 }

@@ -47,7 +47,7 @@ func (r *Reader) body(c byte, depth int) (any, error) {
 	case codeMap8, codeMap32:
 		l, err := decodeList(p, c, depth)
 		if err != nil || len(l)%2 != 0 {
-			return nil, fmt.Errorf("%w: map of %d: %v", ErrSyntax, len(l), err)
+			return nil, fmt.Errorf("%w: invalid map with %d keys and values: %v", ErrSyntax, len(l), err)
 		}
 		m := make(Map, len(l)/2)
 		for i := range m {
@@ -89,7 +89,7 @@ func decodeScalar(c byte, p []byte) (any, error) {
 		return int64(int8(p[0])), nil
 	case codeBoolean:
 		if p[0] > 1 {
-			return nil, fmt.Errorf("%w: boolean %d", ErrSyntax, p[0])
+			return nil, fmt.Errorf("%w: a boolean must be 0 or 1, not %d", ErrSyntax, p[0])
 		}
 		return p[0] == 1, nil
 	case codeUshort:
@@ -126,7 +126,7 @@ func decodeScalar(c byte, p []byte) (any, error) {
 	case codeSym8, codeSym32:
 		return Symbol(p), nil
 	}
-	return nil, fmt.Errorf("%w: constructor 0x%02x", ErrSyntax, c)
+	return nil, fmt.Errorf("%w: unknown constructor 0x%02x", ErrSyntax, c)
 }
 
 func decodeList(p []byte, c byte, depth int) (List, error) {
