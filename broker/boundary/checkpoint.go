@@ -29,8 +29,8 @@ func Unprepared(entries map[Claim]Entry, why string, sources ...string) map[Clai
 	}
 	for claim, instead := range map[Claim]string{
 		CheckpointVisibility:  " Use a pipeline's Outbox sink: it stores the output with the checkpoint and sends it afterwards.",
-		CheckpointTimeoutLoss: " With an Outbox sink the broker holds nothing that it could abort.",
-		CheckpointRecovery:    " With an Outbox sink, a checkpoint is one store transaction. See pipeline.cross-broker for how often its output is sent.",
+		CheckpointTimeoutLoss: " With an Outbox sink, the output is stored in the database, so no transaction timeout on the broker can lose it.",
+		CheckpointRecovery:    " With an Outbox sink, a checkpoint and its output are committed in one database transaction. See pipeline.cross-broker for how often the output is sent.",
 	} {
 		entries[claim] = Entry{Declared: Unsupported, Sources: slices.Clone(sources), Note: why + instead}
 	}

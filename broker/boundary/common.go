@@ -31,25 +31,25 @@ func Common(b Basis) map[Claim]Entry {
 	add(DeliverGroupsDeadLetter, Moved, nil,
 		"Subscribe to Entity.DeadLetters() to read dead-lettered messages.")
 	add(DeliverProperties, Kept, nil,
-		"The standard properties are headers, such as broker.HeaderContentType.")
+		"Standard properties such as the content type are set and read as headers, for example broker.HeaderContentType.")
 	add(DeliverLeastPrivilege, Works, nil,
 		"Pass the entity's settings to broker.Subscribe, because the adapter may not be able to look them up.")
 	// Credential renewal and quotas concern only cloud services, whose adapters override these
 	// two entries with their own answers.
 	add(DeliverCredentialRenewal, NotApplicable, nil,
-		"The claim is about a cloud service's temporary tokens. If this broker has logins, it checks them for a whole connection; see its page for changing passwords.")
+		"This broker has no temporary cloud tokens that would need renewal. If it has logins, it checks them once for each connection; see its page for changing passwords.")
 	add(DeliverQuota, NotApplicable, nil,
-		"The claim is about a cloud service that refuses requests above a rate. See publish.backpressure for how this broker pushes back.")
+		"This broker has no cloud quota that limits the request rate. See publish.backpressure for how it handles overload.")
 
 	add(EffectCrashBefore, Once, b.Redelivery,
-		"The message is redelivered; see deliver.redeliver.crash for when.")
+		"If the consumer crashes before the effect, the message is redelivered. See deliver.redeliver.crash for how soon.")
 	add(EffectCommitUnknown, Twice, b.Redelivery,
 		"If the outcome of a database commit is unknown, a retry may repeat the effect and an ack may lose it. Commit a dedup marker with the effect.")
 	if b.Log {
 		add(EffectReplay, Twice, b.Dedup,
-			"A republished copy has a new offset: an inbox recognises it, a stored position does not. Both recognise the messages that an offset reset redelivers.")
+			"A republished copy has a new offset, so a stored position takes it for a new message, but an inbox recognises it. Both stores recognise the messages that an offset reset redelivers.")
 		add(EffectRewind, Twice, b.Redelivery,
-			"Resetting the offset repeats every effect after it. Use a stored position or an inbox before you reset it.")
+			"Resetting a consumer's offset repeats the effects of all later messages, unless the consumer uses a stored position or an inbox.")
 	} else {
 		add(EffectReplay, Twice, b.Dedup,
 			"A republished message keeps its ID but is new to the broker. Use a dedup store before you replay dead-lettered messages.")

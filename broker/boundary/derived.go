@@ -69,11 +69,11 @@ func Derive(entries map[Claim]Entry) map[Claim]Entry {
 		entries[claim] = Entry{Declared: a, Sources: slices.Clone(base.Sources), Note: note}
 	}
 	add(PublishRecreatedTopic, PublishMissingEntity, Recovers,
-		"The first publishes may fail, so retry them. The old topic's messages and dedup IDs are gone.")
+		"After a topic is deleted and recreated, an open publisher's first publishes may fail, so retry them. The old topic's messages and dedup IDs are gone.")
 	add(DeliverOrderClose, DeliverOrderRedelivery, Kept,
-		"Needs Entity.Ordered.")
+		"Order across a receiver's Close needs Entity.Ordered.")
 	add(DeliverDeadLetterLargest, DeliverDeadLetterAttempts, Moved,
-		"Holds for a dead-letter topic that Ensure created. The reason and the delivery count may be left out if they don't fit.")
+		"Even a message of the largest size can be dead-lettered, if Ensure created the dead-letter topic. The reason and the delivery count may be left out if they don't fit.")
 	return entries
 }
 

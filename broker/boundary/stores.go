@@ -47,7 +47,7 @@ func Guarded(entries map[Claim]Entry, owned bool, sources ...string) map[Claim]E
 		if !owned {
 			e = Entry{Declared: NotApplicable, Note: unowned}
 			if claim == EffectInboxRewind {
-				e.Note = "There is no log to rewind."
+				e.Note = "This broker has no log, so a consumer can't be rewound."
 			}
 		}
 		e.Sources = append(slices.Clone(sources), e.Sources...)
@@ -56,61 +56,61 @@ func Guarded(entries map[Claim]Entry, owned bool, sources ...string) map[Claim]E
 	return entries
 }
 
-const unowned = "No consumer owns a sequence of messages here. A message redelivered after a later one would be below the stored position, and its effect would never be applied. Use an inbox."
+const unowned = "A stored position doesn't work on this broker, because no consumer gets the messages in one fixed order. A message that is redelivered after a later one would be below the stored position, and its effect would never be applied. Use an inbox."
 
 var guarded = map[Claim]Entry{
 	EffectInboxCrashBefore: {Declared: Once, Sources: []string{"PG-F-01"},
-		Note: "The crash rolls back the marker too. A marker committed separately would remain, and the effect would never be applied."},
+		Note: "A crash before the commit rolls back the marker together with the effect, so the redelivery applies the effect. A marker that was committed separately would remain, and the effect would never be applied."},
 	EffectInboxCrashAfterEffect: {Declared: Once, Sources: []string{"PG-F-01"},
-		Note: "Keep markers for as long as duplicates can arrive; onceline size helps to plan that."},
+		Note: "After a crash between the commit and the ack, the inbox finds the marker and skips the redelivery. Keep markers for as long as duplicates can arrive; the command onceline size helps to plan that."},
 	EffectInboxZombie: {Declared: Once, Sources: []string{"PG-F-01"},
-		Note: "Work done outside the transaction is still done twice."},
+		Note: "If a stalled consumer and its successor both handle a message, the inbox commits only one effect. Work outside the transaction is still done twice."},
 	EffectInboxReplay: {Declared: Once,
 		Note: "The inbox recognises a copy that keeps the message's ID and arrives within the inbox's window."},
 	EffectInboxCommitUnknown: {Declared: Once, Sources: []string{"PG-F-17"},
-		Note: "The inbox checks again and finds the marker if the commit succeeded. Don't dead-letter a message for this error."},
+		Note: "If the outcome of a commit is unknown, the inbox checks again, and finds the marker if the commit succeeded. Don't dead-letter a message for this error."},
 
 	EffectLeaseCrashBefore: {Declared: Once,
-		Note: "The message waits until the crashed consumer's lease expires."},
+		Note: "After a crash before the effect, the message is handled again once the crashed consumer's Redis lease has expired."},
 	EffectLeaseCrashAfterEffect: {Declared: Twice, Sources: []string{"RED-F-06"},
-		Note: "The effect was applied but not recorded. A fencing number does not help, because the next holder has a higher one. Have the destination deduplicate by message ID, or use an inbox."},
+		Note: "After a crash between the effect and its record in Redis, the effect runs again. A fencing number does not help, because the next holder has a higher one. Have the destination deduplicate by message ID, or use an inbox."},
 	EffectLeaseZombie: {Declared: Twice, Sources: []string{"RED-F-06"},
-		Note: "The lease passed to another consumer while its holder was frozen. Pass the fencing number to the destination."},
+		Note: "If a consumer is frozen past its Redis lease, another consumer takes the lease, and both apply the effect. To prevent that, have the effect's destination check the lease's fencing number."},
 	EffectLeaseFencedZombie: {Declared: Once, Sources: []string{"RED-F-06"},
-		Note: "The destination checks the fencing number in the effect's transaction and refuses one below the highest it has seen."},
+		Note: "The effect's destination checks the lease's fencing number in the effect's transaction. It refuses a stalled consumer, whose number is below the highest that it has seen."},
 	EffectLeaseReplay: {Declared: Once, Sources: []string{"RED-F-01", "RED-F-03", "RED-F-04"},
-		Note: "Duplicates are recognised while Redis has the record. A failover, crash or eviction can lose it."},
+		Note: "Duplicates are recognised as long as Redis has the message's record. A failover, crash or eviction can lose it."},
 	EffectLeaseCommitUnknown: {Declared: Once,
-		Note: "The write is repeated with the same token and finds the record. If the record was never written, the next duplicate applies the effect again."},
+		Note: "If the response to the Redis write that records an effect is lost, the store repeats the write with the same token, and finds the record. If the record was never written, the next duplicate applies the effect again."},
 
 	EffectCallCrashBefore: {Declared: Lost,
-		Note: "The call's outcome is unknown, so it is not repeated. It is listed for manual reconciliation. Send an idempotency key if the provider supports one."},
+		Note: "If a consumer crashes after recording the start of a call, the call's outcome is unknown, so it is not repeated. It is listed for manual reconciliation. Send an idempotency key if the provider supports one."},
 	EffectCallCrashAfterEffect: {Declared: Once,
-		Note: "The call is listed for reconciliation until someone resolves it. Duplicates are not applied meanwhile."},
+		Note: "If a consumer crashes between a call and the record of its result, the call is listed for reconciliation until an operator resolves it. Duplicates of the message don't repeat the call meanwhile."},
 	EffectCallZombie: {Declared: Once,
-		Note: "The next consumer does not repeat a started call. The frozen consumer's call is recorded when it ends."},
+		Note: "If a consumer is frozen during a call, the next consumer does not repeat that call. Its result is recorded when the frozen consumer finishes it."},
 	EffectCallReplay: {Declared: Once,
-		Note: "The duplicate gets the provider's recorded response, for as long as the record is kept."},
+		Note: "A duplicate message doesn't repeat the call. It gets the provider's recorded response, for as long as the call record is kept."},
 	EffectCallCommitUnknown: {Declared: Once,
 		Note: "A call without a response is listed for reconciliation and is not repeated."},
 	EffectCallKeyedCrashBefore: {Declared: Once,
-		Note: "The next consumer repeats the call with the same key. That is safe as long as the provider keeps keys."},
+		Note: "After a crash, the next consumer repeats the call with the same idempotency key. That is safe as long as the provider remembers the key."},
 }
 
 // positioned has the entries that apply only to a log.
 var positioned = map[Claim]Entry{
 	EffectPositionCrashBefore: {Declared: Once,
-		Note: "The crash rolls back the position too."},
+		Note: "A crash before the commit rolls back the stored position together with the effect, so the redelivery applies the effect."},
 	EffectPositionCrashAfterEffect: {Declared: Once,
-		Note: "Start from the stored position rather than from the broker's."},
+		Note: "The stored position is committed with the effect, so a redelivery after a crash is skipped. Start from the stored position rather than from the broker's offset."},
 	EffectPositionZombie: {Declared: Once, Sources: []string{"PG-F-11"},
-		Note: "The position is updated by compare-and-set, so an owner with an outdated position is refused."},
+		Note: "The position is updated by compare-and-set, so a stalled consumer with an outdated position can't commit its effect."},
 	EffectPositionReplay: {Declared: Twice,
 		Note: "A republished copy has a new position, so this store treats it as a new message. Rereading the same record, as after an offset reset, is safe. Use an inbox if messages can be republished."},
 	EffectInboxRewind: {Declared: Once,
-		Note: "Messages are recognised as far back as markers are kept. Older messages are applied again."},
+		Note: "After a rewind, the inbox skips the messages whose markers it still has. The effects of older messages are applied again."},
 	EffectPositionRewind: {Declared: Once,
-		Note: "Messages at or below the stored position are skipped. To apply them again, lower the stored position too."},
+		Note: "After a rewind, messages at or below the stored position are skipped. To apply them again, lower the stored position too."},
 	EffectPositionCommitUnknown: {Declared: Once, Sources: []string{"PG-F-17"},
-		Note: "Reading the position again shows whether the commit succeeded."},
+		Note: "If the outcome of a commit is unknown, reading the stored position again shows whether the commit succeeded."},
 }
