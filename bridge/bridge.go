@@ -30,7 +30,7 @@ type Bridge struct {
 // batching and retries, which keep the order of each key.
 func New(from broker.Receiver, to broker.Publisher, o Options) *Bridge {
 	if from == nil || to == nil {
-		panic("bridge: New without a receiver or a publisher")
+		panic("bridge: New needs a receiver and a publisher")
 	}
 	o = o.withDefaults(to)
 	return &Bridge{from: from, to: to, o: o, moved: newRecentSet(o.Remember), redriven: newRecentSet(max(o.Remember, 1_000_000))}

@@ -170,7 +170,7 @@ func (r *run) isLate(t *task) bool {
 
 // handleLate applies Options.Late to t.
 func (r *run) handleLate(t *task) result {
-	why := broker.Errorf(broker.ErrWindowExceeded, nil, "bridge: the destination may have stored the message %v ago, too long for its dedup window of %v with a margin of %v",
+	why := broker.Errorf(broker.ErrWindowExceeded, nil, "bridge: the destination may have stored the message %v ago, so a retry could miss its dedup window of %v (with a margin of %v)",
 		time.Since(t.firstAttempt).Round(time.Millisecond), r.o.Window, r.o.Margin)
 	if r.o.Late == Send {
 		r.reportError(fmt.Errorf("message %q is sent again, perhaps as a second copy: %w", t.id, why))

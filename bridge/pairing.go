@@ -84,20 +84,20 @@ func Judge(p Pairing) Promise {
 	switch {
 	case p.Stays:
 		out.Grade = Once
-		explain("Each message is added to the outbox in one transaction with a marker of its ID. It is there once, whatever is redelivered or killed, as long as the markers are kept.")
+		explain("Each message is added to the outbox in one transaction with a marker of its ID. As long as the markers are kept, it is added only once, despite redeliveries and crashes.")
 	case p.Inbox && remembers:
 		out.Grade = OnceOrHeld
 		explain("The inbox removes redeliveries, however late. If the relay repeats a publish, %s drops the copy within %v. A message whose window has passed is held instead of sent again (onceline relay held).", p.To.Broker, p.Window)
 	case p.Inbox && p.Transactions:
 		out.Grade = Once
 		explain("The inbox removes redeliveries, however late. The relay sends in transactions of %s, and records each in the database before it commits, so a restart can finish or repeat it safely.", p.To.Broker)
-		explain("Consumers of %s must read committed messages only. After a crash they wait until the bridge is back or the transaction times out.", p.To.Broker)
+		explain("Consumers of %s must read committed messages only. After a crash of the bridge, they wait until the bridge is back or the transaction times out.", p.To.Broker)
 	case p.Inbox:
 		out.Grade = Copies
 		explain("The inbox removes redeliveries, however late. But %s does not deduplicate across a producer's restart, so each lost response or crash of the relay can add a copy with the same ID.", p.To.Broker)
-		explain("The consumers behind it need an inbox of their own, which makes their effects happen once.")
+		explain("The destination's consumers need an inbox of their own, which makes their effects happen once.")
 		if Transacts(p.To) {
-			explain("In transactions of %s the relay would make no copies: with a database that can keep a record of them, and without --no-transactions.", p.To.Broker)
+			explain("The relay would add no copies if it used transactions of %s. That needs a database that can record them, and no --no-transactions.", p.To.Broker)
 		}
 	case remembers:
 		out.Grade = WithinWindow
@@ -106,9 +106,9 @@ func Judge(p Pairing) Promise {
 	default:
 		out.Grade = Copies
 		explain("%s does not deduplicate across a producer's restart, so each lost response or crash can add a copy with the same ID.", p.To.Broker)
-		explain("The consumers behind it need an inbox, which makes their effects happen once.")
+		explain("The destination's consumers need an inbox, which makes their effects happen once.")
 		if Transacts(p.To) {
-			explain("An inbox of the bridge's own (--inbox) makes it exactly once: what is behind it is sent in transactions of %s.", p.To.Broker)
+			explain("Giving the bridge its own inbox (--inbox) makes it exactly once, because the messages are then sent in transactions of %s.", p.To.Broker)
 		} else {
 			explain("An inbox of the bridge's own (--inbox) removes redeliveries, but not the copies from its own retries.")
 		}
@@ -116,20 +116,20 @@ func Judge(p Pairing) Promise {
 	note := func(format string, a ...any) { out.Notes = append(out.Notes, fmt.Sprintf(format, a...)) }
 	switch p.From.Entries[boundary.DeliverOrderRedelivery].Declared {
 	case boundary.None, boundary.Overtaken:
-		note("%s delivers the messages of a key in no order; they are moved as they arrive.", p.From.Broker)
+		note("%s does not deliver the messages of a key in order; they are moved as they arrive.", p.From.Broker)
 	default:
 		if text := p.From.Entries[boundary.DeliverOrderRedelivery].Note; text != "" {
-			note("The order of a key at the source, when messages are redelivered: %s", text)
+			note("Order per key at the source, after a redelivery: %s", text)
 		}
 	}
 	if p.Stays {
 		return out
 	}
 	if p.To.Entries[boundary.PublishOrderKey].Declared == boundary.None {
-		note("%s keeps no order of a key.", p.To.Broker)
+		note("%s does not keep the messages of a key in order.", p.To.Broker)
 	}
 	if from, to := p.From.Limits[boundary.LimitBody], p.To.Limits[boundary.LimitBody]; from.Narrower(to) {
-		note("%s takes bodies of %s, %s of %s: larger ones are refused.", p.From.Broker, boundary.LimitBody.Text(from), p.To.Broker, boundary.LimitBody.Text(to))
+		note("%s accepts bodies of %s, but %s only of %s. Larger ones are refused.", p.From.Broker, boundary.LimitBody.Text(from), p.To.Broker, boundary.LimitBody.Text(to))
 	}
 	return out
 }

@@ -65,7 +65,7 @@ func TestJudge(t *testing.T) {
 		}
 	}
 	stays := bridge.Judge(bridge.Pairing{From: sqs.BoundaryStandard(), Stays: true})
-	if stays.Grade != bridge.Once || !strings.Contains(strings.Join(stays.Notes, " "), "no order") {
+	if stays.Grade != bridge.Once || !strings.Contains(strings.Join(stays.Notes, " "), "does not deliver the messages of a key in order") {
 		t.Errorf("%+v", stays)
 	}
 	narrow := bridge.Judge(bridge.Pairing{From: pubsub.Boundary(), To: servicebus.BoundaryQueue(), Window: minute})

@@ -82,7 +82,7 @@ func (r *run) handleOutcomes(s []broker.Settlement, tasks []*task, err error) (a
 	r.broadcastLocked()
 	r.mu.Unlock()
 	if cause != nil {
-		r.reportError(fmt.Errorf("bridge: settle: %d messages will be redelivered, and %d have an unknown outcome: %w", lost, open, cause))
+		r.reportError(fmt.Errorf("bridge: settle at the source: %d messages will be redelivered, and %d have an unknown outcome: %w", lost, open, cause))
 	}
 	return open > 0
 }
@@ -136,7 +136,7 @@ func (r *run) applyPolicy(t *task, why error, late bool) result {
 			if o.Err != nil {
 				err = o.Err
 			}
-			stopped.Err = fmt.Errorf("%w; and it can't be dead-lettered: %w", why, err)
+			stopped.Err = fmt.Errorf("%w; the message also can't be dead-lettered: %w", why, err)
 			r.end(stopped)
 			return retry
 		}
@@ -243,7 +243,7 @@ func (r *run) extend(tasks []*task) {
 	r.broadcastLocked()
 	r.mu.Unlock()
 	if cause != nil {
-		r.reportError(fmt.Errorf("bridge: extend: %w", cause))
+		r.reportError(fmt.Errorf("bridge: extend leases at the source: %w", cause))
 		sleep.For(r.settling, min(r.o.Backoff.Min, limit))
 	}
 }

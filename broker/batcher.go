@@ -79,7 +79,7 @@ func NewBatcher(p Publisher, lanes, max int) *Batcher {
 // Unknown, never modify them, because an SDK may still hold them.
 func (b *Batcher) Go(ctx context.Context, m Message, done func(Receipt)) {
 	if done == nil {
-		panic("broker: Batcher.Go without a done function: the receipt would be lost")
+		panic("broker: Batcher.Go needs a done function, or the receipt would be lost")
 	}
 	if err := b.add(ctx, b.laneOf(m.Key), &m, item{ctx: ctx, done: done}); err != nil {
 		done(Receipt{Verdict: Refused, Err: err})

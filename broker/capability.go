@@ -148,7 +148,7 @@ var capabilityRules = []capabilityRule{
 		remedy: "remove duplicates in the consumer with an inbox (package dedup)"},
 	{name: KeyOrder, claim: boundary.DeliverOrderKey, answers: []boundary.Answer{boundary.OverNack},
 		settings: "Entity.Ordered", isSet: func(e Entity) bool { return e.Ordered },
-		remedy: "create the entity with Entity.Ordered where the broker has that, or version the writes (dedup.Versioned)"},
+		remedy: "create the entity with Entity.Ordered if the broker supports it, or version the writes (dedup.Versioned)"},
 	{name: ConsumerGroups,
 		remedy: "publish to one topic per group, or turn on the adapter's fan-out (SQS: fanout=sns in the URL)"},
 	{name: DeadLettering, claim: boundary.DeliverDeadLetterReason, answers: []boundary.Answer{boundary.Kept, boundary.Changed, boundary.Lost},

@@ -227,10 +227,10 @@ func parseURL(raw string) (*url.URL, error) {
 	hosts := strings.Split(authority[at:], ",")
 	for i := range hosts {
 		if len(hosts) > 1 && hosts[i] == "" {
-			return nil, fmt.Errorf("empty host: %w", ErrInvalid)
+			return nil, fmt.Errorf("the list of hosts has an empty entry: %w", ErrInvalid)
 		}
 		if strings.ContainsAny(hosts[i], ";&=") || !strings.HasPrefix(hosts[i], "[") && strings.Count(hosts[i], ":") > 1 {
-			return nil, fmt.Errorf("more than a host and its port: %w", ErrInvalid)
+			return nil, fmt.Errorf("want HOST or HOST:PORT, separated by commas: %w", ErrInvalid)
 		}
 		if _, err := url.Parse(scheme + "://" + hosts[i]); err != nil {
 			return nil, err

@@ -103,7 +103,7 @@ type Handler func(ctx context.Context, d *Delivery) error
 // to the hook, and Receive is called again after a pause.
 func Consume(ctx context.Context, r Receiver, h Handler, o ConsumeOptions) error {
 	if r == nil || h == nil {
-		return Errorf(ErrInvalid, nil, "consume: no receiver or no handler")
+		return Errorf(ErrInvalid, nil, "consume: a receiver and a handler are required")
 	}
 	if err := o.validate(); err != nil {
 		return err

@@ -89,7 +89,7 @@ type ConsumeOptions struct {
 func (o ConsumeOptions) validate() error {
 	switch {
 	case o.Semantics > AtMostOnce:
-		return Errorf(ErrInvalid, nil, "consume: %s", o.Semantics)
+		return Errorf(ErrInvalid, nil, "consume: unknown semantics %s", o.Semantics)
 	case o.HandlerTimeout < 0:
 		return Errorf(ErrInvalid, nil, "consume: HandlerTimeout is %s; use zero for no limit", o.HandlerTimeout)
 	case o.RateLimit != 0 && !(o.RateLimit >= 1/MaxDelay.Seconds()): // also NaN

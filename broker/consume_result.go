@@ -20,7 +20,7 @@ func (c *consumer) applyResultLocked(call handlerCall, err error) error {
 		c.continueKeyLocked(t)
 		c.releaseLocked(t)
 	case t.lease.lost:
-		outcome, err = "will be redelivered", Errorf(ErrLeaseLost, err, "the handler's result is not settled")
+		outcome, err = "will be redelivered", Errorf(ErrLeaseLost, err, "the lease ended before the handler's result could be settled")
 		c.blockKeyLocked(t, 0)
 		c.releaseLocked(t)
 	case err == nil:
@@ -137,7 +137,7 @@ func (c *consumer) failLocked(call handlerCall, err error) (attempt int, outcome
 	c.retryLocked(t, delay, park)
 	c.watchdog.expectRetry(delay)
 	if outage {
-		return attempt, "will be retried, not dead-lettered, because every handler fails"
+		return attempt, "will be retried, not dead-lettered, because all handlers are failing, which suggests an outage"
 	}
 	return attempt, fmt.Sprint("retrying in ", delay.Round(time.Millisecond))
 }

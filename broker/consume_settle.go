@@ -231,7 +231,7 @@ func (c *consumer) ackFirst(ds []Delivery) []Delivery {
 			case o.Err == nil && (o.State == Confirmed || o.State == Sent):
 				acked[index[i]] = true
 			case o.Err != nil && (o.State == LeaseLost || final(o.Err) || errors.Is(o.Err, ErrLeaseLost)):
-				c.report(fmt.Errorf("not handled: %w", o.Err))
+				c.report(fmt.Errorf("a message was not handled, because its ack before the handler failed: %w", o.Err))
 			default:
 				if last = o.Err; last == nil {
 					last = Errorf(ErrUnknownOutcome, err, "Ack %q: %s", calls[i].Delivery.ID, o.State)

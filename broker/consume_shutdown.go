@@ -9,7 +9,7 @@ import (
 )
 
 // errDrained is the cause with which handlers are cancelled after DrainTimeout.
-var errDrained = errors.New("shutting down: drain timeout")
+var errDrained = errors.New("the drain timeout ended during shutdown")
 
 // gapWait is how long a shutdown waits for a message that the receiver has already fetched.
 const gapWait = 50 * time.Millisecond

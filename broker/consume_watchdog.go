@@ -160,7 +160,7 @@ func (c *consumer) widenIsolationLocked(now time.Time) {
 }
 
 func (c *consumer) reportLongHandlersLocked(now time.Time) {
-	limit, advice := longHandler, "HandlerTimeout sets how long it may take"
+	limit, advice := longHandler, "set HandlerTimeout to limit how long it may take"
 	if c.opts.HandlerTimeout > 0 {
 		limit, advice = min(c.opts.HandlerTimeout, MaxDelay)+shortStall, "it ignores its context"
 	}
@@ -235,7 +235,7 @@ func (c *consumer) describeStallLocked(kind stallKind) string {
 	f := &c.tasks
 	switch kind {
 	case outageStall:
-		return fmt.Sprintf("every handler fails or postpones, so only probes run and nothing is dead-lettered for up to %s (MaxOutage)", c.opts.MaxOutage)
+		return fmt.Sprintf("every handler fails or postpones, which suggests an outage; only occasional probes run, and nothing is dead-lettered for up to %s (MaxOutage)", c.opts.MaxOutage)
 	case handlerStall, workersStall:
 		i := slices.IndexFunc(c.pool.workers, func(w *worker) bool { return w.call.task != nil })
 		return fmt.Sprintf("%d of %d workers are in handlers that don't return, such as that of %q", f.byState[running], c.opts.Workers, c.pool.workers[i].call.task.d.ID)

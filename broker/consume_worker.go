@@ -63,7 +63,7 @@ func (w *worker) dropContextLocked() {
 	}
 }
 
-var errGoexit = errors.New("handler ended its goroutine")
+var errGoexit = errors.New("the handler ended its goroutine with runtime.Goexit")
 
 // run handles tasks until the consumer has stopped.
 func (w *worker) run() {
@@ -205,7 +205,7 @@ func (c *consumer) callHandler(ctx context.Context, d *Delivery) error {
 	if !errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("%w: %w", context.DeadlineExceeded, err)
 	}
-	return fmt.Errorf("HandlerTimeout of %s: %w", timeout, err)
+	return fmt.Errorf("the handler exceeded the HandlerTimeout of %s: %w", timeout, err)
 }
 
 func callRecovering(ctx context.Context, h Handler, d *Delivery) (err error) {

@@ -47,7 +47,7 @@ type HealthMonitor interface {
 func HealthOf(of interface{ As(target any) bool }) Health {
 	var m HealthMonitor
 	if !provides(of, &m) || m == nil {
-		return Health{Err: Errorf(ErrUnsupported, nil, "health of a %T", of)}
+		return Health{Err: Errorf(ErrUnsupported, nil, "health: type %T does not report its health", of)}
 	}
 	return m.Health()
 }

@@ -84,7 +84,7 @@ func (o ProcessOptions) withDefaults(s Scope) (ProcessOptions, error) {
 	most := s.Timeout - s.Timeout/10
 	switch {
 	case o.MaxTime < 0:
-		return o, Errorf(ErrInvalid, nil, "process: MaxTime %s", o.MaxTime)
+		return o, Errorf(ErrInvalid, nil, "process: MaxTime is %s, and must not be negative", o.MaxTime)
 	case o.MaxTime == 0 && s.Timeout > 0:
 		o.MaxTime = s.Timeout / 2
 	case o.MaxTime == 0:
@@ -146,7 +146,7 @@ func Process(ctx context.Context, r Receiver, x Transactor, h ProcessHandler, o 
 	s := x.Scope()
 	switch {
 	case !s.Publishes || !s.Settles:
-		return Errorf(ErrUnsupported, nil, "process: a transaction of this broker covers %s, not publishes and settles", s)
+		return Errorf(ErrUnsupported, nil, "process: transactions must cover publishes and settles, but this broker's cover %s", s)
 	case !s.Atomic && !o.Torn:
 		return Errorf(ErrUnsupported, nil, "process: this broker's transactions are not atomic; set ProcessOptions.Torn to accept that: %s", s.Note)
 	}

@@ -217,7 +217,7 @@ func (d *Delivery) settled() (Action, bool) {
 
 func (d *Delivery) settle(ctx context.Context, s Settlement) (Outcome, error) {
 	if d.Handle == nil {
-		err := fmt.Errorf("settle %q: %w: the delivery comes from no receiver", d.ID, ErrInvalid)
+		err := fmt.Errorf("settle %q: %w: the delivery was not returned by a receiver", d.ID, ErrInvalid)
 		return Outcome{Err: err}, err
 	}
 	s.Delivery = d

@@ -98,7 +98,7 @@ func Retry(p Publisher, policy RetryPolicy) Publisher {
 	}
 	policy.Margin = min(policy.Margin, policy.Window/2)
 	if policy.ErrorHook == nil {
-		policy.ErrorHook = func(err error) { slog.Warn("publish is tried again", "error", err) }
+		policy.ErrorHook = func(err error) { slog.Warn("retrying a publish", "error", err) }
 	}
 	if policy.Now == nil {
 		policy.Now = clockOf(p)
@@ -181,7 +181,7 @@ func (t *retriedPublish) begin() {
 		}
 		if t.policy.Window > 0 && !t.start.Before(t.deadlineOf(i)) {
 			t.receipts[i].Err = Errorf(ErrWindowExceeded, nil,
-				"publish %q: not sent: its first attempt was %s ago, the window is %s less %s", m.ID, t.start.Sub(m.Time), t.policy.Window, t.policy.Margin)
+				"publish %q: not sent: its first attempt was %s ago, too long for the dedup window of %s with a margin of %s", m.ID, t.start.Sub(m.Time), t.policy.Window, t.policy.Margin)
 			continue
 		}
 		t.left = append(t.left, i)
@@ -309,7 +309,7 @@ func (t *retriedPublish) wait(ctx context.Context) bool {
 		pause = min(pause, room/2) // leave time for one more attempt
 	}
 	first := t.left[0]
-	t.policy.ErrorHook(fmt.Errorf("attempt %d, %d of %s to be sent again: %w", t.attempts, len(t.left), amount(len(t.msgs), "message"), t.receipts[first].Err))
+	t.policy.ErrorHook(fmt.Errorf("attempt %d failed; resending %d of %s: %w", t.attempts, len(t.left), amount(len(t.msgs), "message"), t.receipts[first].Err))
 	if sleep(ctx, pause, t.stop) {
 		return true
 	}
@@ -329,7 +329,7 @@ func (t *retriedPublish) dropLate(now time.Time) {
 			still = append(still, i)
 			continue
 		}
-		t.receipts[i].Err = Errorf(ErrWindowExceeded, t.receipts[i].Err, "publish %q: after %s", t.msgs[i].ID, amount(t.attempts, "attempt"))
+		t.receipts[i].Err = Errorf(ErrWindowExceeded, t.receipts[i].Err, "publish %q: giving up after %s", t.msgs[i].ID, amount(t.attempts, "attempt"))
 	}
 	t.left = still
 }

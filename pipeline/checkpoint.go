@@ -13,7 +13,7 @@ import (
 )
 
 // errState means that the operator's state can't be snapshotted or restored.
-var errState = errors.New("pipeline: state")
+var errState = errors.New("pipeline: operator state")
 
 // checkpoint makes all work since the last checkpoint permanent. The sink prepares its
 // output, one row in the store records the offsets, the state and the sink's token, and
@@ -26,7 +26,7 @@ func (r *run[T]) checkpoint(ctx context.Context) error {
 		r.out.in, r.out.n = nil, 0
 		r.out.prefix = append(r.out.prefix[:0], r.name, "flush", strconv.FormatInt(r.number, 10))
 		if err := catchPanic(func() error { return r.operator.Flush(ctx, &r.out) }); err != nil {
-			return fmt.Errorf("flush: %w", err)
+			return fmt.Errorf("flush the operator: %w", err)
 		}
 		if r.out.err != nil {
 			return r.out.err

@@ -258,7 +258,7 @@ func (r *run[T]) openSink(ctx context.Context, note []byte) error {
 		return r.store.NotePipeline(ctx, tx, r.name, own)
 	}, &ignored)
 	if err != nil {
-		return fmt.Errorf("store the sink's note: %w", err)
+		return fmt.Errorf("store the sink's recovery data: %w", err)
 	}
 	return nil
 }

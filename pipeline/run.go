@@ -90,7 +90,7 @@ func (r *run[T]) close(ctx context.Context, failed error) {
 	if failed != nil && !r.recorded && r.output > 0 {
 		r.reportAbortRate(true)
 		if err := r.sink.Abort(ctx); err != nil {
-			errs = append(errs, fmt.Errorf("abort: %w", err))
+			errs = append(errs, fmt.Errorf("abort the sink's transaction: %w", err))
 		}
 	}
 	if err := r.sink.Close(ctx); err != nil {

@@ -79,7 +79,7 @@ func (s *transactional[T]) Open(ctx context.Context, before []byte) ([]byte, err
 	var old []string
 	if before != nil {
 		if err := json.Unmarshal(before, &old); err != nil {
-			return nil, fmt.Errorf("%w: the sink's note: %w", ErrCorrupt, err)
+			return nil, fmt.Errorf("%w: the sink's stored list of transactor IDs: %w", ErrCorrupt, err)
 		}
 	}
 	for _, id := range old {
@@ -177,7 +177,7 @@ func fateOf(o broker.Outcome, err error) (Fate, error) {
 		return FateGone, err
 	}
 	if err == nil {
-		err = broker.Errorf(broker.ErrUnknownOutcome, nil, "commit: %v", o.State)
+		err = broker.Errorf(broker.ErrUnknownOutcome, nil, "the commit's outcome is %v", o.State)
 	}
 	return FateOpen, err
 }

@@ -69,7 +69,7 @@ func (w *writer) flush(ctx context.Context, tx broker.Transaction) error {
 	}
 }
 
-var errStopped = broker.Errorf(broker.ErrClosed, nil, "the sink's writer")
+var errStopped = broker.Errorf(broker.ErrClosed, nil, "write to the sink")
 
 func (w *writer) send(ctx context.Context, j job) error {
 	select {

@@ -66,19 +66,19 @@ func (c *conn) checkEntity(e broker.Entity) error {
 	}
 	switch {
 	case e.Window > 0:
-		return unsupported("Window: Kafka doesn't deduplicate by ID (KAF-F-01)")
+		return unsupported("Window is set, but Kafka doesn't deduplicate by ID (KAF-F-01); deduplicate in the consumer")
 	case e.MaxDeliveries > 0 && e.DeadLetter == "":
 		return unsupported(needsDeadLetter)
 	case e.Lease > 0 && c.opts.Mode == Group:
-		return unsupported("Lease: a consumer group has no leases; use mode=share, or session= to limit how long a dead member keeps its partitions")
+		return unsupported("Lease is set, but a consumer group has no leases; use mode=share, or session= to limit how long a dead member keeps its partitions")
 	case e.Lease%time.Millisecond != 0:
 		return unsupported("Lease must be whole milliseconds")
 	case e.Ordered && c.opts.Mode == Share:
-		return unsupported("Ordered: a share group keeps no order (KAF-F-51)")
+		return unsupported("Ordered is set, but a share group keeps no order (KAF-F-51); use a consumer group")
 	case e.MaxDeliveries > share.MaxDeliveries && c.opts.Mode == Share:
-		return unsupported("MaxDeliveries: a share group delivers at most ten times (KAF-F-42)")
+		return unsupported("MaxDeliveries is too high: a share group delivers at most ten times (KAF-F-42)")
 	case e.MaxBody > producer.MaxBatch-producer.Overhead:
-		return unsupported("MaxBody: a batch can't exceed 1 GiB")
+		return unsupported("MaxBody is too high: a batch can't exceed 1 GiB")
 	}
 	return nil
 }
@@ -94,14 +94,14 @@ func (c *conn) ensureTopic(ctx context.Context, e broker.Entity) error {
 		return err
 	}
 	if len(t.Leaders) < e.Partitions {
-		return broker.Errorf(broker.ErrConflict, nil, "ensure %s: the topic has %d partitions, and the entity requests %d", e.Topic, len(t.Leaders), e.Partitions)
+		return broker.Errorf(broker.ErrConflict, nil, "ensure %s: the topic has %d partitions, but the entity requests %d", e.Topic, len(t.Leaders), e.Partitions)
 	}
 	if need == 0 {
 		return nil
 	}
 	has, err := c.batchLimit(ctx, e.Topic)
 	if has > 0 && has < need {
-		return broker.Errorf(broker.ErrConflict, nil, "ensure %s: %s is %d, and a MaxBody of %d needs %d", e.Topic, producer.MaxBytesConfig, has, e.MaxBody, need)
+		return broker.Errorf(broker.ErrConflict, nil, "ensure %s: %s is %d, but a MaxBody of %d needs %d", e.Topic, producer.MaxBytesConfig, has, e.MaxBody, need)
 	}
 	return err
 }
@@ -219,5 +219,5 @@ func (c *conn) awaitBrokers(ctx context.Context, topic string) error {
 }
 
 func notReady(ctx context.Context, topic string) error {
-	return broker.Errorf(broker.ErrUnavailable, context.Cause(ctx), "ensure %s: the topic exists, but isn't ready yet", topic)
+	return broker.Errorf(broker.ErrUnavailable, context.Cause(ctx), "ensure %s: the topic exists, but isn't ready yet; retry", topic)
 }

@@ -141,7 +141,7 @@ func (p parser) password(user *url.Userinfo) secret {
 		return func() (string, error) { return password, nil }
 	}
 	if given {
-		p.Invalid("password-file", "the URL has a password too")
+		p.Invalid("password-file", "the URL has a password too; set only one")
 	}
 	return file
 }
@@ -176,7 +176,7 @@ func (p parser) parseOAuth(o *Options, user *url.Userinfo, insecure bool) sasl.M
 	case (file == nil) == (endpoint == ""):
 		p.Invalid("sasl", "oauthbearer needs either token-file or token-url")
 	case file != nil && user != nil:
-		p.Invalid("token-file", "takes no user or password")
+		p.Invalid("token-file", "can't be combined with a user or password in the URL")
 	case file != nil:
 		token = func(context.Context) (string, error) { return file() }
 	default:
@@ -241,7 +241,7 @@ func (p parser) parseMSKIAM(user *url.Userinfo) sasl.Mechanism {
 		} else if content, err := file(); err != nil {
 			return aws.Auth{}, err
 		} else if json.Unmarshal([]byte(content), &c) != nil {
-			return aws.Auth{}, errors.New("credentials-file: want JSON")
+			return aws.Auth{}, errors.New("credentials-file: the file is not valid JSON")
 		}
 		if c.AccessKeyID == "" || c.SecretAccessKey == "" {
 			return aws.Auth{}, errors.New("aws-msk-iam needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a credentials-file with AccessKeyId and SecretAccessKey")

@@ -62,9 +62,9 @@ func (c *conn) OpenReceiver(ctx context.Context, subscription string, o broker.R
 	case s.MaxDeliveries > 0 && s.DeadLetter == "":
 		return nil, broker.Errorf(broker.ErrUnsupported, nil, "open receiver %s: %s", subscription, needsDeadLetter)
 	case c.opts.Mode == Share && s.Ordered:
-		return nil, broker.Errorf(broker.ErrUnsupported, nil, "open receiver %s: a share group keeps no order (KAF-F-51)", subscription)
+		return nil, broker.Errorf(broker.ErrUnsupported, nil, "open receiver %s: Ordered is set, but a share group keeps no order (KAF-F-51); use a consumer group", subscription)
 	case c.opts.Mode == Share && o.StartFrom != nil:
-		return nil, broker.Errorf(broker.ErrUnsupported, nil, "open receiver %s: a share group can't start from a position", subscription)
+		return nil, broker.Errorf(broker.ErrUnsupported, nil, "open receiver %s: StartFrom is set, but a share group can't start from a position; use a consumer group", subscription)
 	}
 	if s.Topic, err = c.Topic(ctx, topic); err != nil {
 		return nil, err

@@ -80,11 +80,11 @@ func (o *Options) check() error {
 	bad := func(why string) error { return broker.Errorf(broker.ErrInvalid, nil, "kafka: options: %s", why) }
 	switch {
 	case o.Mode > Share:
-		return bad("unknown mode")
+		return bad("Mode must be Group or Share")
 	case o.Mode == Share && (o.Instance != "" || o.NextGen || o.Session != 0 || o.Uncommitted):
 		return bad("instance, protocol, session and isolation apply only to group mode")
 	case o.Mode == Share && o.Ordered:
-		return broker.Errorf(broker.ErrUnsupported, nil, "kafka: options: a share group keeps no order (KAF-F-51)")
+		return broker.Errorf(broker.ErrUnsupported, nil, "kafka: options: ordered delivery needs a consumer group, because a share group keeps no order (KAF-F-51)")
 	case len(o.Balancers) > 0 && (o.Mode == Share || o.NextGen):
 		return bad("balancer applies only to group mode with the classic protocol")
 	case o.Session < 0 || o.Partitions < 0 || o.Replicas < 0 || o.MaxDeliveries < 0 || o.MaxBody < 0:

@@ -110,7 +110,7 @@ func (b *Broker) checkSettings(e broker.Entity) error {
 	if e.DeadLetter == "" || e.DeadLetter == s.deadLetter {
 		return nil
 	}
-	return broker.Errorf(broker.ErrConflict, nil, "%s: dead letter is %q, requested %q", what, s.deadLetter, e.DeadLetter)
+	return broker.Errorf(broker.ErrConflict, nil, "%s: the dead-letter topic is %q, but %q is requested", what, s.deadLetter, e.DeadLetter)
 }
 
 func (b *Broker) ensureTopic(name string, window time.Duration, maxBody int) *topic {

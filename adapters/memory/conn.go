@@ -70,7 +70,7 @@ func (c *conn) OpenReceiver(_ context.Context, subscription string, o broker.Rec
 	}
 	if o.StartFrom != nil {
 		return nil, broker.Errorf(broker.ErrUnsupported, nil,
-			"open receiver %s: StartFrom: a subscription is a queue and forgets what is settled", subscription)
+			"open receiver %s: StartFrom does not apply, because a subscription keeps no settled messages; remove the option", subscription)
 	}
 	s := b.subs[subscription]
 	if s == nil {
@@ -203,7 +203,7 @@ func init() { broker.Register("mem", open) }
 
 func open(_ context.Context, u *url.URL) (broker.Conn, error) {
 	if u.Host == "" || u.User != nil || (u.Path != "" && u.Path != "/") || u.Fragment != "" {
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "open mem://%s: the URL is mem://NAME and parameters", u.Host)
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "open mem://%s: want mem://NAME, optionally with parameters", u.Host)
 	}
 	requested, err := parseParameters(u)
 	if err != nil {

@@ -110,13 +110,13 @@ func (f Fault) Validate() error {
 	case f.Kind < LoseRequest || f.Kind > Error:
 		wrong = "unknown kind"
 	case f.Kind == Delay && f.Delay <= 0:
-		wrong = "a delay that is not positive"
+		wrong = "the delay must be positive"
 	case f.Kind != Delay && f.Delay != 0:
-		wrong = "a delay with another kind"
+		wrong = "Delay is set, but this kind of fault has no delay"
 	case f.Kind != Error && f.Err != nil:
-		wrong = "an error with another kind"
+		wrong = "Err is set, but this kind of fault returns no error"
 	case f.Times < 0:
-		wrong = "negative times"
+		wrong = "Times must not be negative"
 	default:
 		return nil
 	}

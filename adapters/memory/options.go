@@ -95,5 +95,5 @@ func clash[T comparable](what, property string, have, requested T) error {
 	if requested == zero || requested == have {
 		return nil
 	}
-	return broker.Errorf(broker.ErrConflict, nil, "%s: %s is %v, requested %v", what, property, have, requested)
+	return broker.Errorf(broker.ErrConflict, nil, "%s: %s is %v, but %v is requested", what, property, have, requested)
 }

@@ -78,7 +78,7 @@ func (r *receiver) request(ctx context.Context) error {
 		if arrived, err := r.applyFault(ctx, i); arrived || err != nil {
 			return err
 		}
-		r.ReportError(broker.Errorf(broker.ErrUnavailable, nil, "receive from %s: no answer, asking again", r.name))
+		r.ReportError(broker.Errorf(broker.ErrUnavailable, nil, "receive from %s: no response; retrying", r.name))
 	}
 }
 

@@ -65,9 +65,9 @@ func (t *topic) refuse(m *broker.Message) error {
 	case m.ID == "":
 		return broker.Errorf(broker.ErrInvalid, nil, "publish to %s: the message has no ID", t.name)
 	case strings.IndexByte(m.ID, 0) >= 0 || strings.IndexByte(m.Copy, 0) >= 0:
-		return broker.Errorf(broker.ErrInvalid, nil, "publish %q to %s: ID or Copy holds a NUL", m.ID, t.name)
+		return broker.Errorf(broker.ErrInvalid, nil, "publish %q to %s: ID or Copy contains a NUL byte", m.ID, t.name)
 	case t.maxBody > 0 && len(m.Body) > t.maxBody:
-		return broker.Errorf(broker.ErrTooLarge, nil, "publish %q to %s: the body has %d bytes, over %d", m.ID, t.name, len(m.Body), t.maxBody)
+		return broker.Errorf(broker.ErrTooLarge, nil, "publish %q to %s: the body has %d bytes, over the limit of %d", m.ID, t.name, len(m.Body), t.maxBody)
 	}
 	return nil
 }
@@ -165,7 +165,7 @@ func (t *topic) append(msgs []broker.Message, receipts []broker.Receipt, scope s
 			receipts[i] = broker.Receipt{Verdict: broker.Duplicate, Position: broker.Position{Offset: known.offset}}
 			if t.b.broken.otherBodyRefused && known.body != maphash.Bytes(bodySeed, m.Body) {
 				receipts[i] = broker.Receipt{Verdict: broker.Refused,
-					Err: broker.Errorf(broker.ErrConflict, nil, "publish %q to %s: its ID was used for another body", m.ID, t.name)}
+					Err: broker.Errorf(broker.ErrConflict, nil, "publish %q to %s: an earlier message with this ID has a different body", m.ID, t.name)}
 			}
 			continue
 		}

@@ -63,7 +63,7 @@ func (c *conn) OpenTransactor(_ context.Context, id string, o broker.TransactorO
 
 func (t *transactor) Scope() broker.Scope {
 	return broker.Scope{Publishes: true, Settles: true, Atomic: true, Isolated: true, Fences: true, Resolves: true, Prepares: true,
-		Note: "What is published gets its place, and is known by its ID, at the commit. Leases run on meanwhile."}
+		Note: "Published messages get their positions, and their dedup IDs are recorded, at the commit. The leases of input messages keep running during the transaction."}
 }
 
 func (t *transactor) As(target any) bool { return t.c.b.as(target) }
@@ -78,7 +78,7 @@ func (t *transactor) Begin(context.Context) (driver.Transaction, error) {
 	}
 	h := b.holders[t.id]
 	if h.epoch != t.epoch {
-		return nil, broker.Errorf(broker.ErrFenced, nil, "begin on %s: somebody else opened it", t.id)
+		return nil, broker.Errorf(broker.ErrFenced, nil, "begin on %s: another transactor was opened with this ID", t.id)
 	}
 	h.number++
 	t.open = &transaction{t: t, number: h.number, link: t.c.link}
@@ -145,7 +145,7 @@ type output struct {
 func (c *conn) RecoverTransaction(_ context.Context, token []byte, commit bool) broker.Outcome {
 	id, number, ok := parseToken(string(token))
 	if !ok {
-		return broker.Outcome{Err: broker.Errorf(broker.ErrInvalid, nil, "recover transaction: not a token of this adapter")}
+		return broker.Outcome{Err: broker.Errorf(broker.ErrInvalid, nil, "recover transaction: the token was not created by the Kafka adapter")}
 	}
 	b := c.b
 	b.mu.Lock()
@@ -156,7 +156,7 @@ func (c *conn) RecoverTransaction(_ context.Context, token []byte, commit bool) 
 	what := fmt.Sprintf("recover transaction %d of %s", number, id)
 	h := b.holders[id]
 	if h == nil {
-		return broker.Outcome{Err: broker.Errorf(broker.ErrUnknownOutcome, nil, "%s: the broker doesn't know the ID", what)}
+		return broker.Outcome{Err: broker.Errorf(broker.ErrUnknownOutcome, nil, "%s: the broker doesn't know this transactor ID", what)}
 	}
 	if x := h.prepared[number]; x != nil {
 		now := b.beginLocked()
@@ -169,13 +169,13 @@ func (c *conn) RecoverTransaction(_ context.Context, token []byte, commit bool) 
 	committed, known := h.ended[number]
 	switch {
 	case !known:
-		return broker.Outcome{Err: broker.Errorf(broker.ErrUnknownOutcome, nil, "%s: the broker has forgotten it", what)}
+		return broker.Outcome{Err: broker.Errorf(broker.ErrUnknownOutcome, nil, "%s: the broker no longer remembers this transaction's outcome", what)}
 	case committed == commit:
 		return broker.Outcome{State: broker.Confirmed}
 	case commit:
 		return broker.Outcome{State: broker.LeaseLost, Err: broker.Errorf(broker.ErrAborted, nil, "%s", what)}
 	}
-	return broker.Outcome{State: broker.LeaseLost, Err: broker.Errorf(broker.ErrConflict, nil, "%s: it is committed", what)}
+	return broker.Outcome{State: broker.LeaseLost, Err: broker.Errorf(broker.ErrConflict, nil, "%s: can't abort, because the transaction is already committed", what)}
 }
 
 const tokenKind = "onceline/memory/transaction/1 "

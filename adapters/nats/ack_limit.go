@@ -73,7 +73,7 @@ func (r *receiver) checkAckLimit(began time.Time) {
 	info := k.CachedInfo()
 	limit := info.Config.MaxAckPending
 	if l.reached = limit > 0 && info.NumAckPending >= limit && info.NumPending > 0; l.reached {
-		r.ReportError(broker.Errorf(broker.ErrBusy, nil, "receive from %s: %d messages wait, because unsettled and postponed messages fill the consumer's max_ack_pending of %d",
+		r.ReportError(broker.Errorf(broker.ErrBusy, nil, "receive from %s: %d messages can't be delivered, because unsettled and postponed messages fill the consumer's max_ack_pending of %d",
 			r.name(), info.NumPending, limit))
 	}
 }

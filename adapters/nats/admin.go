@@ -138,7 +138,7 @@ func (c *conn) ensureStream(ctx context.Context, e broker.Entity, name string) (
 		switch {
 		case err == nil && name != "" && has.Name != name:
 			return none, broker.Errorf(broker.ErrConflict, nil,
-				"ensure %s: it is in stream %s, and the subscription names stream %s; Entity.Group works with any stream", e.Topic, has.Name, name)
+				"ensure %s: the topic is in stream %s, but the subscription names stream %s; Entity.Group works with any stream", e.Topic, has.Name, name)
 		case err == nil:
 			return has, c.compareStream(has, e, broker.ErrConflict)
 		case !errors.Is(err, jetstream.ErrStreamNotFound):
@@ -297,7 +297,7 @@ func (c *conn) ensureConsumer(ctx context.Context, e broker.Entity, s jetstream.
 			return has, false, compareConsumer(e, has, want, broker.ErrConflict)
 		}
 		if errors.Is(err, jetstream.ErrNotPullConsumer) {
-			return none, false, broker.Errorf(broker.ErrConflict, err, "ensure %s: it is a push consumer", e.Subscription)
+			return none, false, broker.Errorf(broker.ErrConflict, err, "ensure %s: the existing consumer is a push consumer, and the adapter needs a pull consumer", e.Subscription)
 		}
 		if !errors.Is(err, jetstream.ErrConsumerNotFound) {
 			return none, false, wrapError(ctx, err, "ensure %s", e.Subscription)

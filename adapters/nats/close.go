@@ -139,7 +139,7 @@ func (r *receiver) releaseAll(ctx context.Context, delay time.Duration) error {
 	}
 	l := r.c.link.Load()
 	if l == nil {
-		return broker.Errorf(broker.ErrUnavailable, errLinkDown, "close receiver of %s: %d deliveries are redelivered after their lease", r.name(), len(subjects))
+		return broker.Errorf(broker.ErrUnavailable, errLinkDown, "close receiver of %s: %d unsettled messages can't be released, and will be redelivered when their leases end", r.name(), len(subjects))
 	}
 	x := &releaseExchange{subjects: subjects, got: make([]bool, len(subjects))}
 	mux := r.c.mux
@@ -151,7 +151,7 @@ func (r *receiver) releaseAll(ctx context.Context, delay time.Duration) error {
 			err = r.c.nc.PublishRequest(subject, mux.replySubject(&x.exchange, i), body)
 		}
 		if err != nil {
-			return broker.Errorf(broker.ErrUnavailable, err, "close receiver of %s: %d deliveries are redelivered after their lease", r.name(), len(subjects)-i)
+			return broker.Errorf(broker.ErrUnavailable, err, "close receiver of %s: %d unsettled messages can't be released, and will be redelivered when their leases end", r.name(), len(subjects)-i)
 		}
 	}
 	err := mux.wait(ctx, &x.exchange, len(subjects), l.gone, nil)

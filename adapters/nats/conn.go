@@ -98,7 +98,7 @@ func newConn(nc *natsgo.Conn, o options, owned *dialer) (*conn, error) {
 		c.js, err = jetstream.NewWithDomain(nc, o.domain)
 	}
 	if err != nil {
-		return nil, broker.Errorf(broker.ErrInvalid, err, "nats: JetStream")
+		return nil, broker.Errorf(broker.ErrInvalid, err, "nats: create the JetStream client")
 	}
 	c.statuses = nc.StatusChanged(natsgo.CONNECTED, natsgo.RECONNECTING, natsgo.DISCONNECTED, natsgo.CLOSED, natsgo.DRAINING_SUBS, natsgo.DRAINING_PUBS)
 	// Read the current status only after the listener is registered, so that no change is

@@ -340,7 +340,7 @@ func (r *receiver) deadLetterOverLimit(ctx context.Context, over []*natsgo.Msg, 
 			// No confirmation is needed. If the request is lost, the message is redelivered,
 			// and the dead-letter stream drops the second copy as a duplicate.
 			if err := r.c.nc.Publish(list[i].msg.Reply, termBody(list[i].reason)); err != nil {
-				failed = broker.Errorf(kindOf(err), err, "terminate a dead letter of %s", r.name())
+				failed = broker.Errorf(kindOf(err), err, "terminate the original of a message that was dead-lettered from %s", r.name())
 			}
 		}
 	}

@@ -168,7 +168,7 @@ type dialer struct {
 // only after a failed dial.
 const maxConnections = 10
 
-var errRedialLimit = errors.New("pausing, because connections keep breaking")
+var errRedialLimit = errors.New("reconnecting is paused, because connections keep breaking")
 
 // throttled reports whether maxConnections is reached. Dial then fails instead of waiting,
 // because the SDK holds a mutex while it dials.

@@ -20,7 +20,7 @@ const (
 	scanPullWait  = time.Second // how long such a pull waits for messages
 	scanPullTries = 3           // empty pulls in a row after which the other messages count as held
 
-	needsFreeReceives = "the scan can't receive them, because the consumer has a delivery limit or no explicit acks; remove the limit"
+	needsFreeReceives = "the scan can't receive them safely, because the consumer has a delivery limit or no explicit acks; remove the limit"
 )
 
 // canReceiveFreely reports whether a consumer's messages can be received and nacked any
@@ -35,7 +35,7 @@ func canReceiveFreely(k jetstream.ConsumerConfig) bool {
 func (s *scanner) scanByReceiving(ctx context.Context, k jetstream.Consumer, want int, through uint64) (err error) {
 	cfg := k.CachedInfo().Config
 	if !canReceiveFreely(cfg) {
-		s.missed = broker.Errorf(broker.ErrIncomplete, nil, "%s %s: %d unacked messages lie among acked ones, and %s", scanning, s.name, want, needsFreeReceives)
+		s.missed = broker.Errorf(broker.ErrIncomplete, nil, "%s %s: %d unacked messages can be told from acked ones only by receiving them, but %s", scanning, s.name, want, needsFreeReceives)
 		return nil
 	}
 	var mu sync.Mutex           // for the concurrent acks

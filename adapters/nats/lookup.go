@@ -121,6 +121,6 @@ func (c *conn) lookupDenied(err error) bool {
 // so only once per entity.
 func (c *conn) warnOnce(entity string, err error) {
 	if _, warned := c.warned.LoadOrStore(entity, true); !warned {
-		c.ReportWarning(broker.Errorf(broker.ErrUnauthorized, err, "nats: %s: using the stated settings or defaults, because the lookup was denied", entity))
+		c.ReportWarning(broker.Errorf(broker.ErrUnauthorized, err, "nats: %s: the lookup was denied, so the settings of the Entity or the defaults are assumed", entity))
 	}
 }

@@ -125,7 +125,7 @@ func checkTopic(topic string) error {
 		return broker.Errorf(broker.ErrInvalid, nil, "topic %q: want a subject without wildcards, spaces and empty tokens", topic)
 	}
 	if strings.HasPrefix(topic, "$") || strings.HasPrefix(topic, "_INBOX.") {
-		return broker.Errorf(broker.ErrInvalid, nil, "topic %q: the server reserves such subjects", topic)
+		return broker.Errorf(broker.ErrInvalid, nil, "topic %q: this subject is reserved for the server's own use", topic)
 	}
 	return nil
 }

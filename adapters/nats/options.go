@@ -51,7 +51,7 @@ func applyOptions(opts []Option) (options, error) {
 		}
 	}
 	if o.domain != "" && o.apiPrefix != "" {
-		return options{}, broker.Errorf(broker.ErrInvalid, nil, "nats: domain and api-prefix exclude each other")
+		return options{}, broker.Errorf(broker.ErrInvalid, nil, "nats: set either domain or api-prefix, not both")
 	}
 	if o.schedules && o.retention != nil && *o.retention == jetstream.InterestPolicy {
 		return options{}, broker.Errorf(broker.ErrInvalid, nil, "nats: schedules can't be combined with interest retention, which would discard delayed messages")

@@ -340,7 +340,7 @@ func (s *publishCall) finishReceipts(why error) {
 		err := broker.Errorf(kind, why, "publish to %s", p.topic)
 		unanswered = broker.Receipt{Verdict: broker.Refused, Err: err}
 		if !denied {
-			unanswered = broker.Receipt{Err: broker.Errorf(broker.ErrUnknownOutcome, err, "one of several concurrent publishes was denied")}
+			unanswered = broker.Receipt{Err: broker.Errorf(broker.ErrUnknownOutcome, err, "the server denied one of several concurrent publishes, and did not report which")}
 		}
 	case why == broker.ErrClosed:
 		kind, why = broker.ErrClosed, nil

@@ -301,9 +301,9 @@ func (r *receiver) currentLink(ctx context.Context) (*link, error) {
 		case err == nil:
 			r.link, r.missingSince = l, time.Time{}
 		case errors.Is(err, broker.ErrNotFound) && r.mayReappear():
-			return nil, broker.Errorf(errRetry, errors.New(err.Error()), "look up") // don't wrap ErrNotFound, which would end Consume
+			return nil, broker.Errorf(errRetry, errors.New(err.Error()), "look up the consumer") // don't wrap ErrNotFound, which would end Consume
 		case errors.Is(err, broker.ErrUnavailable):
-			return nil, broker.Errorf(errRetry, err, "look up")
+			return nil, broker.Errorf(errRetry, err, "look up the consumer")
 		default:
 			return nil, err
 		}

@@ -71,7 +71,7 @@ func (t *transactor) OpenPublisher(ctx context.Context, topic string) (driver.Pu
 	}
 	p := d.(*publisher)
 	if p.stream == "" {
-		return nil, broker.Errorf(broker.ErrUnauthorized, nil, "open publisher %s in transaction of %s: needs %sSTREAM.NAMES and STREAM.INFO", topic, t.id, t.c.api)
+		return nil, broker.Errorf(broker.ErrUnauthorized, nil, "open publisher %s in transaction of %s: the user needs permission to publish to %sSTREAM.NAMES and STREAM.INFO", topic, t.id, t.c.api)
 	}
 	p.limits.Delay = 0 // no delays, because Resolve searches for the batch by its subject
 	s, err := t.c.stream(ctx, p.stream)
@@ -143,7 +143,7 @@ type transaction struct {
 // settles.
 func (x *transaction) Settle(_ context.Context, _ driver.Receiver, ops []driver.Op) {
 	for i := range ops {
-		ops[i].Settlement.Outcome.Err = broker.Errorf(broker.ErrUnsupported, nil, "settle in transaction of %s", x.t.id)
+		ops[i].Settlement.Outcome.Err = broker.Errorf(broker.ErrUnsupported, nil, "settle in transaction of %s: a NATS transaction can't contain settles", x.t.id)
 	}
 }
 
@@ -220,7 +220,7 @@ func (x *transaction) send(ctx context.Context) (o broker.Outcome, again bool) {
 	case a.Error == nil:
 		return x.finishCommitted(a.Seq), false
 	case a.Error.ErrorCode == codeBatchDup:
-		return x.finishAborted(broker.Errorf(broker.ErrConflict, a.Error, "a message ID was published before")), true
+		return x.finishAborted(broker.Errorf(broker.ErrConflict, a.Error, "the stream refused the whole batch, because one of its message IDs was published before")), true
 	case kindOfCode(a.Error.ErrorCode, a.Error.Description) == broker.ErrUnknownOutcome:
 		return x.unknownOutcome(a.Error), false
 	}
@@ -299,7 +299,7 @@ func (x *transaction) findCommitMessage(ctx context.Context) (uint64, error) {
 	defer done()
 	s, err := c.stream(ctx, x.stream)
 	if err != nil {
-		return 0, wrapError(ctx, err, "stream %s", x.stream)
+		return 0, wrapError(ctx, err, "look up stream %s", x.stream)
 	}
 	x.t.mu.Lock()
 	from := x.t.last[x.stream] + 1
@@ -310,7 +310,7 @@ func (x *transaction) findCommitMessage(ctx context.Context) (uint64, error) {
 		case errors.Is(err, jetstream.ErrMsgNotFound):
 			return 0, nil
 		case err != nil:
-			return 0, wrapError(ctx, err, "stream %s from %d", x.stream, from)
+			return 0, wrapError(ctx, err, "search stream %s for the batch, from sequence %d", x.stream, from)
 		case x.ids[m.Header.Get(headerBatch)] && m.Header.Get(headerBatchEnd) != "":
 			return m.Sequence, nil
 		}

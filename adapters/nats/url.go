@@ -70,7 +70,7 @@ func (t *target) parseCredentials(p *urlparse.Parser, user *url.Userinfo) {
 	creds, nkey := p.Path("creds"), p.Path("nkey")
 	switch {
 	case creds != "" && nkey != "":
-		p.Failf("the parameters creds and nkey exclude each other")
+		p.Failf("set either the parameter creds or nkey, not both")
 	case creds != "":
 		t.client = append(t.client, natsgo.UserCredentials(creds))
 	case nkey != "":
@@ -88,7 +88,7 @@ func (t *target) parseTLS(p *urlparse.Parser) {
 		t.tls, t.client = true, append(t.client, natsgo.RootCAs(ca))
 	}
 	if cert, key := p.Path("cert"), p.Path("key"); (cert == "") != (key == "") {
-		p.Failf("the parameters cert and key need each other")
+		p.Failf("the parameters cert and key must be set together")
 	} else if cert != "" {
 		t.tls, t.client = true, append(t.client, natsgo.ClientCert(cert, key))
 	}

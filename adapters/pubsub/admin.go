@@ -72,17 +72,17 @@ func (c *conn) checkEntity(e broker.Entity) (topic string, err error) {
 	case err != nil:
 		return "", err
 	case e.Window > 0:
-		return "", unsupported("a dedup window: Pub/Sub does not deduplicate publishes")
+		return "", unsupported("Window is set, but Pub/Sub does not deduplicate publishes; deduplicate in the consumer")
 	case e.Partitions > 1:
-		return "", unsupported("%d partitions: a topic has none", e.Partitions)
+		return "", unsupported("Partitions is %d, but a Pub/Sub topic has no partitions", e.Partitions)
 	case e.MaxBody > 0 && e.MaxBody != room:
-		return "", unsupported("a limit of %d bytes for bodies: the service has its own, %d", e.MaxBody, room)
+		return "", unsupported("MaxBody is %d, but Pub/Sub has a fixed limit of %d bytes", e.MaxBody, room)
 	case e.Lease > 0 && (e.Lease < minLease || e.Lease > maxLease || e.Lease%time.Second != 0):
-		return "", unsupported("a lease of %s: want whole seconds, 10 to 600", e.Lease)
+		return "", unsupported("Lease is %s, want whole seconds from 10 to 600", e.Lease)
 	case e.MaxDeliveries > maxDeliveries:
-		return "", unsupported("%d deliveries, over %d", e.MaxDeliveries, maxDeliveries)
+		return "", unsupported("MaxDeliveries is %d, but Pub/Sub allows at most %d", e.MaxDeliveries, maxDeliveries)
 	case e.MaxDeliveries > 0 && e.DeadLetter == "":
-		return "", unsupported("a limit of deliveries without a dead-letter topic")
+		return "", unsupported("MaxDeliveries needs a dead-letter topic; set DeadLetter")
 	case e.Subscription == "" && (e.Lease > 0 || e.MaxDeliveries > 0 || e.Ordered && !e.FanOut || e.DeadLetter != ""):
 		return "", broker.Errorf(broker.ErrInvalid, nil, "ensure %s: Lease, MaxDeliveries, Ordered and DeadLetter need a Group or Subscription", e.Topic)
 	}
@@ -124,7 +124,7 @@ func (c *conn) requested(e broker.Entity, topic, dead string) (*pb.Subscription,
 	}
 	if dead != "" {
 		if dead == topic {
-			return nil, broker.Errorf(broker.ErrInvalid, nil, "ensure %s: it is its own dead-letter topic", e.Topic)
+			return nil, broker.Errorf(broker.ErrInvalid, nil, "ensure %s: a topic can't be its own dead-letter topic", e.Topic)
 		}
 		n := e.MaxDeliveries
 		if n > 0 && n < minDeliveries {
@@ -177,7 +177,7 @@ func (c *conn) compare(e broker.Entity, has, want *pb.Subscription) error {
 		if kept := has.Labels[labelMaxDeliveries]; kept != "" {
 			n = kept
 		}
-		return differs("a limit of deliveries of", n, e.MaxDeliveries)
+		return differs("a delivery limit of", n, e.MaxDeliveries)
 	}
 	return nil
 }

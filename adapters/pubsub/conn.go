@@ -39,7 +39,7 @@ func New(client *sdk.Client, opts ...Option) (broker.Conn, error) {
 	}
 	switch {
 	case client == nil || client.TopicAdminClient == nil || client.SubscriptionAdminClient == nil:
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "pubsub: no client")
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "pubsub: the client is nil")
 	case o.endpoint != "" || o.plaintext || len(o.client) > 0:
 		return nil, broker.Errorf(broker.ErrInvalid, nil, "pubsub: Endpoint, Plaintext and ClientOptions apply only to Dial, because New takes an existing client")
 	}
@@ -59,7 +59,7 @@ func Dial(ctx context.Context, project string, opts ...Option) (broker.Conn, err
 		return nil, err
 	}
 	if project == "" {
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "pubsub: no project")
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "pubsub: the project ID is empty")
 	}
 	if o.endpoint != "" && !o.bare() && os.Getenv(emulatorVariable) != "" {
 		// With this variable set, the SDK would use neither TLS nor credentials for the

@@ -260,7 +260,7 @@ func (r *receiver) moveExhausted(ctx context.Context, msgs []*pb.ReceivedMessage
 		if err != nil {
 			// The messages will be redelivered and dead-lettered again. This is only a
 			// warning, because an error from Receive would end Consume over a stale ack ID.
-			r.ReportWarning(failure(ctx, needs(consume, err), "receive from %s: ack of a dead-lettered message", r.name))
+			r.ReportWarning(failure(ctx, needs(consume, err), "receive from %s: ack the original of a dead-lettered message", r.name))
 		}
 	}
 	return rest, failed

@@ -35,7 +35,7 @@ func (c *conn) inspectedSubscription(ctx context.Context, operation, subscriptio
 		return err
 	})
 	if err == nil && sub.Detached {
-		return nil, broker.Errorf(broker.ErrNotFound, nil, "%s %s: it is detached from its topic", operation, name)
+		return nil, broker.Errorf(broker.ErrNotFound, nil, "%s %s: the subscription is detached from its topic", operation, name)
 	}
 	return sub, wrapped(ctx, needs("pubsub.subscriptions.get", err), "%s %s", operation, name)
 }

@@ -49,7 +49,7 @@ func (c *conn) Replay(ctx context.Context, e broker.Entity, o broker.ReplayOptio
 		}
 		if oldest.Before(o.Since) {
 			return result, broker.Errorf(broker.ErrConflict, nil,
-				"replay %s: a seek would ack its unacked messages from before that time; consume them first, or replay from %s",
+				"replay %s: seeking to the requested time would ack the unacked messages that are older; consume them first, or replay from %s",
 				sub.Name, oldest.UTC().Format(time.RFC3339))
 		}
 	}
@@ -86,7 +86,7 @@ func (c *conn) deleteSnapshot(ctx context.Context, name string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
 	err := wrapped(ctx, needs("pubsub.snapshots.delete", c.subs.DeleteSnapshot(ctx, &pb.DeleteSnapshotRequest{Snapshot: name})),
-		"the temporary snapshot %s stays for up to seven days", name)
+		"the temporary snapshot %s could not be deleted, and stays for up to seven days", name)
 	if err != nil && !errors.Is(err, broker.ErrNotFound) {
 		c.ReportWarning(err)
 	}

@@ -224,7 +224,7 @@ func (s *scanner) lookUpSourceTopic(ctx context.Context, subscription string) (s
 func (s *scanner) Remove(ctx context.Context, ackIDs []string) error {
 	lost, err := s.settle(ctx, ackIDs, acking)
 	if err == nil && lost > 0 {
-		return broker.Errorf(broker.ErrLeaseLost, nil, "remove dead letters from %s: %d of them may have stayed", s.sub.Name, lost)
+		return broker.Errorf(broker.ErrLeaseLost, nil, "remove dead letters from %s: the leases of %d ended first, so they may not be removed", s.sub.Name, lost)
 	}
 	return wrapped(ctx, err, "remove %d dead letters from %s", len(ackIDs), s.sub.Name)
 }

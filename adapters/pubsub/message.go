@@ -59,7 +59,7 @@ func encode(m *broker.Message, ordering bool) (*pb.PubsubMessage, error) {
 		putParts(a, driver.HeaderEnvelope, driver.EncodeHeaders(m.Headers))
 	}
 	if len(a) > maxAttributes {
-		return nil, broker.Errorf(broker.ErrTooLarge, nil, "publish %q: the headers take %d attributes, over %d", m.ID, len(a), maxAttributes)
+		return nil, broker.Errorf(broker.ErrTooLarge, nil, "publish %q: the headers take %d attributes, over the limit of %d", m.ID, len(a), maxAttributes)
 	}
 	return out, nil
 }

@@ -87,7 +87,7 @@ const minPullWait = 50 * time.Millisecond
 func Clock(c driver.Clock) Option {
 	return func(o *options) error {
 		if c == nil {
-			return broker.Errorf(broker.ErrInvalid, nil, "pubsub: no clock")
+			return broker.Errorf(broker.ErrInvalid, nil, "pubsub: the clock is nil")
 		}
 		o.clock = c
 		return nil
@@ -100,7 +100,7 @@ func Clock(c driver.Clock) Option {
 func Endpoint(hostPort string) Option {
 	return func(o *options) error {
 		if hostPort == "" {
-			return broker.Errorf(broker.ErrInvalid, nil, "pubsub: empty endpoint")
+			return broker.Errorf(broker.ErrInvalid, nil, "pubsub: the endpoint is empty")
 		}
 		o.endpoint = hostPort
 		return nil

@@ -224,7 +224,7 @@ func (x *publishing) sequence(ctx context.Context, at []int) {
 		}
 		ids, err := x.request(ctx, list[from:to], at[from:to], size)
 		if err == nil && len(ids) != to-from {
-			err = broker.Errorf(broker.ErrUnknownOutcome, nil, "publish to %s: %d message IDs for %d messages", p.topic, len(ids), to-from)
+			err = broker.Errorf(broker.ErrUnknownOutcome, nil, "publish to %s: the service returned %d message IDs for %d messages", p.topic, len(ids), to-from)
 		}
 		if err == nil {
 			for i, id := range ids {
@@ -300,7 +300,7 @@ func (x *publishing) request(ctx context.Context, list []*pb.PubsubMessage, at [
 func (p *publisher) call(ctx, caller context.Context, list []*pb.PubsubMessage, size int, begin func() bool) ([]string, error) {
 	req := &pb.PublishRequest{Topic: p.topic, Messages: list}
 	if size > maxRequest && proto.Size(req) > maxRequest { // a dead-lettered message, or validation is off
-		return nil, broker.Errorf(broker.ErrTooLarge, nil, "publish to %s: a request of %d bytes, over %d", p.topic, size, maxRequest)
+		return nil, broker.Errorf(broker.ErrTooLarge, nil, "publish to %s: the request has %d bytes, over the limit of %d", p.topic, size, maxRequest)
 	}
 	if err := p.pacer.Admit(caller, 1); err != nil {
 		return nil, broker.Errorf(broker.ErrBusy, err, "publish to %s", p.topic)

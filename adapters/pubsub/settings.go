@@ -50,18 +50,18 @@ func (c *conn) settings(ctx context.Context, name string, stated broker.Entity) 
 	switch {
 	case status.Code(err) == codes.PermissionDenied:
 		c.denied.Do(func() {
-			c.ReportWarning(fmt.Errorf("using stated or default settings for %s: %w: the lookup needs pubsub.subscriptions.get (roles/pubsub.viewer)", name, broker.ErrUnauthorized))
+			c.ReportWarning(fmt.Errorf("assuming the Entity's settings or the defaults for %s: %w: the lookup needs pubsub.subscriptions.get (roles/pubsub.viewer)", name, broker.ErrUnauthorized))
 		})
 		return c.assumeSettings(stated, s.deadLetter), nil
 	case throttled(err) && isStated:
-		c.ReportWarning(failure(ctx, err, "using stated or default settings for %s, because the lookup is throttled", name))
+		c.ReportWarning(failure(ctx, err, "assuming the Entity's settings or the defaults for %s, because the lookup is throttled", name))
 		return c.assumeSettings(stated, s.deadLetter), nil
 	case err != nil:
 		return s, failure(ctx, err, "open receiver of %s", name)
 	case sub.GetPushConfig().GetPushEndpoint() != "" || sub.GetBigqueryConfig() != nil || sub.GetCloudStorageConfig() != nil || sub.GetBigtableConfig() != nil:
-		return s, broker.Errorf(broker.ErrUnsupported, nil, "open receiver of %s: it is a push or export subscription", name)
+		return s, broker.Errorf(broker.ErrUnsupported, nil, "open receiver of %s: it is a push or export subscription, and the adapter needs a pull subscription", name)
 	case sub.Detached:
-		return s, broker.Errorf(broker.ErrNotFound, nil, "open receiver of %s: it is detached from its topic", name)
+		return s, broker.Errorf(broker.ErrNotFound, nil, "open receiver of %s: the subscription is detached from its topic", name)
 	}
 	c.warnOfTransforms(name, sub.MessageTransforms)
 	if strings.HasPrefix(sub.Topic, "projects/") { // otherwise the topic was deleted

@@ -67,7 +67,7 @@ func (r *receiver) markUntouched(op *driver.Op, kind, cause error) {
 		kind, cause = broker.ErrUnknownOutcome, errors.Join(kind, cause)
 	}
 	op.Settlement.Outcome = broker.Outcome{Err: broker.Errorf(kind, cause,
-		"%s %q on %s: not done", op.Settlement.Action, op.Settlement.Delivery.ID, r.name)}
+		"%s %q on %s: not applied", op.Settlement.Action, op.Settlement.Delivery.ID, r.name)}
 	if h := heldOf(op); !op.Again && op.Settlement.Action != broker.Extend && h != nil {
 		h.restore()
 	}
@@ -153,7 +153,7 @@ func (r *receiver) ackDeadlineOf(s *broker.Settlement) (int32, error) {
 	return acking, nil
 }
 
-var errLongDelay = errors.New("a delay of over 600 s: the service can't hold a message back for longer")
+var errLongDelay = errors.New("Pub/Sub can't delay a redelivery by more than 600 s")
 
 func ceil(d time.Duration) int32 { return int32((d + time.Second - 1) / time.Second) }
 
@@ -294,7 +294,7 @@ func (r *receiver) applyAckResults(ops []*driver.Op, seconds int32, asked time.T
 		case maybe:
 			// The first request may be what made the ack ID invalid (PS-F-18).
 			s.Outcome = broker.Outcome{Err: broker.Errorf(broker.ErrUnknownOutcome, errors.Join(broker.ErrLeaseLost, errors.New(reason)),
-				"%s %q on %s: asked again after a lost answer", s.Action, s.Delivery.ID, r.name)}
+				"%s %q on %s: the response was lost, and the service refused the retry", s.Action, s.Delivery.ID, r.name)}
 		default:
 			s.Outcome = broker.Outcome{State: broker.LeaseLost, Err: broker.Errorf(broker.ErrLeaseLost, errors.New(reason),
 				"%s %q on %s", s.Action, s.Delivery.ID, r.name)}
@@ -310,7 +310,7 @@ func (r *receiver) markRefused(op *driver.Op, err error, maybe bool) {
 		// The refusal doesn't show what the earlier request did. The error keeps its kind, to
 		// show what to fix.
 		s.Outcome = broker.Outcome{Err: broker.Errorf(broker.ErrUnknownOutcome, errors.Join(kind, err),
-			"%s %q on %s: asked again after a lost answer", s.Action, s.Delivery.ID, r.name)}
+			"%s %q on %s: the response was lost, and the service refused the retry", s.Action, s.Delivery.ID, r.name)}
 		return
 	}
 	if kind == broker.ErrNotFound {
@@ -330,9 +330,9 @@ func (r *receiver) unexpired(ops []*driver.Op, now time.Time, maybe bool, last e
 		}
 		s := op.Settlement
 		if maybe || op.Again {
-			s.Outcome = broker.Outcome{Err: broker.Errorf(broker.ErrUnknownOutcome, errors.Join(broker.ErrLeaseLost, last), "%s %q on %s: no answer within the lease", s.Action, s.Delivery.ID, r.name)}
+			s.Outcome = broker.Outcome{Err: broker.Errorf(broker.ErrUnknownOutcome, errors.Join(broker.ErrLeaseLost, last), "%s %q on %s: no response before the lease ended", s.Action, s.Delivery.ID, r.name)}
 		} else {
-			s.Outcome = broker.Outcome{State: broker.LeaseLost, Err: broker.Errorf(broker.ErrLeaseLost, last, "%s %q on %s: not taken within the lease", s.Action, s.Delivery.ID, r.name)}
+			s.Outcome = broker.Outcome{State: broker.LeaseLost, Err: broker.Errorf(broker.ErrLeaseLost, last, "%s %q on %s: the service did not accept it before the lease ended", s.Action, s.Delivery.ID, r.name)}
 		}
 		return true
 	})

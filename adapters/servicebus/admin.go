@@ -63,7 +63,7 @@ const (
 	adminRetryTime = time.Minute      // for all tries, if the context has no deadline
 )
 
-var errNotVisible = errors.New("it was created, but isn't visible yet")
+var errNotVisible = errors.New("the entity was created, but isn't visible yet")
 
 // retryAdmin repeats an idempotent operation while the service reports throttling, a
 // failure of its own or another client's operation in progress (SB-F-62).
@@ -125,7 +125,7 @@ func (c *conn) ensureEntity(ctx context.Context, e broker.Entity, duplicates boo
 	return c.ensureSubscription(ctx, e, s)
 }
 
-var errIsTopic = errors.New("it is a topic, but a queue is requested")
+var errIsTopic = errors.New("the entity is a topic, but a queue is requested")
 
 // onlySends reports whether e has no settings for receiving. Such a request is satisfied by
 // an existing topic as well as by a queue.
@@ -157,15 +157,15 @@ func checkEntity(e broker.Entity) (source, error) {
 	case e.FanOut && e.Subscription == "" && (e.Lease > 0 || e.MaxDeliveries > 0 || e.DeadLetter != ""):
 		return source{}, broker.Errorf(broker.ErrInvalid, nil, "ensure %s: on a topic, Lease, MaxDeliveries and DeadLetter need a Group or Subscription", e.Topic)
 	case e.Window != 0 && (e.Window < minWindow || e.Window > maxWindow):
-		return unsupported("a window of %s: Service Bus allows %s to %s", e.Window, minWindow, maxWindow)
+		return unsupported("Window is %s, but Service Bus allows %s to %s", e.Window, minWindow, maxWindow)
 	case e.Lease != 0 && (e.Lease < minLock || e.Lease > maxLock):
-		return unsupported("a lease of %s: Service Bus allows %s to %s", e.Lease, minLock, maxLock)
+		return unsupported("Lease is %s, but Service Bus allows %s to %s", e.Lease, minLock, maxLock)
 	case e.MaxDeliveries > maxDeliveries:
-		return unsupported("%d deliveries: Service Bus allows %d", e.MaxDeliveries, maxDeliveries)
+		return unsupported("MaxDeliveries is %d, but Service Bus allows at most %d", e.MaxDeliveries, maxDeliveries)
 	case e.Partitions > 1:
-		return unsupported("%d partitions: the broker chooses their number", e.Partitions)
+		return unsupported("Partitions is %d, but Service Bus chooses the number of partitions itself", e.Partitions)
 	case e.MaxBody > 0 && (kilobytes(e.MaxBody) < minPremium || kilobytes(e.MaxBody) > maxPremium):
-		return unsupported("bodies of %d bytes: Service Bus allows a limit of %d to %d KB for body and headers", e.MaxBody, minPremium, maxPremium)
+		return unsupported("MaxBody is %d, but Service Bus allows a limit of %d to %d KB for body and headers", e.MaxBody, minPremium, maxPremium)
 	}
 	if e.DeadLetter != "" {
 		if err := checkTopic(e.DeadLetter); err != nil {
@@ -217,7 +217,7 @@ func (c *conn) ensureTopic(ctx context.Context, e broker.Entity, duplicates bool
 	find := func() (*entitySettings, error) {
 		f, err := c.topicFacts(ctx, e.Topic)
 		if f != nil && f.queue {
-			return nil, broker.Errorf(broker.ErrConflict, nil, "ensure %s: it is a queue, but a topic is requested: receive from the queue by its own name, or create the topic with Entity.Group or Entity.FanOut", e.Topic)
+			return nil, broker.Errorf(broker.ErrConflict, nil, "ensure %s: it is a queue, but a topic is requested; receive from the queue by its own name, or create the topic with Entity.Group or Entity.FanOut", e.Topic)
 		}
 		return f, err
 	}
@@ -292,7 +292,7 @@ func (c *conn) ensure(ctx context.Context, what string, find func() (*entitySett
 	f, err := find()
 	if err == nil && f == nil {
 		if err := create(); err != nil {
-			return failure(ctx, err, "ensure %s: create", what)
+			return failure(ctx, err, "ensure %s: create the entity", what)
 		}
 		// The service ignores settings that its tier lacks, so they are read back.
 		mismatch = broker.ErrUnsupported
@@ -325,7 +325,7 @@ func (c *conn) requested(e broker.Entity, sends, receives bool) func(f *entitySe
 		case receives && e.Lease > 0 && f.lease != e.Lease:
 			return differs("lease", f.lease, e.Lease)
 		case receives && e.MaxDeliveries > 0 && f.deliveries != e.MaxDeliveries:
-			return differs("a limit of deliveries of", f.deliveries, e.MaxDeliveries)
+			return differs("a delivery limit of", f.deliveries, e.MaxDeliveries)
 		case receives && c.sessions(e) && !f.sessions:
 			return differs("sessions", f.sessions, true)
 		case receives && e.DeadLetter != "" && !strings.EqualFold(f.forward, e.DeadLetter):

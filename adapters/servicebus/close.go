@@ -62,7 +62,7 @@ func (r *receiver) abandon(ctx context.Context, slabs ...*slab) error {
 		}
 	}
 	if len(errs) > 0 {
-		return broker.Errorf(broker.ErrUnavailable, errs[0], "close receiver of %s: %d deliveries stay locked until their locks end", r.name, len(errs))
+		return broker.Errorf(broker.ErrUnavailable, errs[0], "close receiver of %s: %d unsettled messages can't be released, and will be redelivered when their locks end", r.name, len(errs))
 	}
 	return nil
 }

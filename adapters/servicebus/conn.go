@@ -30,10 +30,10 @@ func New(client *azservicebus.Client, opts ...Option) (broker.Conn, error) {
 		return nil, err
 	}
 	if client == nil {
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "servicebus: no client")
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "servicebus: the client is nil")
 	}
 	if o.makes {
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "servicebus: an option configures a client, but New takes an existing client")
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "servicebus: options that configure the SDK's client apply only to Dial, because New takes an existing client")
 	}
 	return driver.New(&conn{client: client, admin: o.admin, opts: o, closes: newBackgroundCloses(), unused: newUnused()}), nil
 }

@@ -114,8 +114,9 @@ func (c *conn) ensureDeadLetter(ctx context.Context, e broker.Entity) error {
 		}
 	}
 	if f != nil && f.duplicates {
-		return broker.Errorf(broker.ErrConflict, nil, "ensure %s: dead-letter entity %s has duplicate detection, which would drop "+
-			"a second message with the same ID: name another entity, or delete it and ensure %[1]s first, or make it with duplicate-detection=false",
+		return broker.Errorf(broker.ErrConflict, nil, "ensure %s: dead-letter entity %s has duplicate detection, which would drop a second message with the "+
+			"same ID; choose another entity, create it with duplicate-detection=false, or delete it and let "+
+			"Ensure of %[1]s create it",
 			e.Topic, e.DeadLetter)
 	}
 	return nil

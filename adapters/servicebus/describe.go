@@ -38,8 +38,8 @@ func (c *conn) lookUp(ctx context.Context, name string, find func(context.Contex
 		return err
 	})
 	warn := func() {
-		c.ReportWarning(failure(limited, err, "using stated or default settings for %s, because the lookup failed "+
-			"(broker.Retry needs a dedup window: see the URL parameter window)", name))
+		c.ReportWarning(failure(limited, err, "assuming the Entity's settings or the defaults for %s, because the lookup failed (if the entity has "+
+			"duplicate detection, set the URL parameter window so that broker.Retry knows it)", name))
 	}
 	switch {
 	case err == nil:

@@ -50,7 +50,7 @@ func dial(_ context.Context, u *url.URL, opts []Option) (broker.Conn, error) {
 	}
 	if t.key == "" && !t.plain && o.credential == nil {
 		if o.credential, err = azidentity.NewDefaultAzureCredential(nil); err != nil {
-			return nil, broker.Errorf(broker.ErrUnauthorized, err, "servicebus://%s: default credential", t.host)
+			return nil, broker.Errorf(broker.ErrUnauthorized, err, "servicebus://%s: load Azure's default credential", t.host)
 		}
 	}
 	return t.connect(o)
@@ -76,10 +76,10 @@ func FromConnectionString(connectionString string, opts ...Option) (broker.Conn,
 		}
 	}
 	if t.host == "" {
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "servicebus: a connection string without an endpoint")
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "servicebus: the connection string has no endpoint")
 	}
 	if t.plain && !urlparse.IsLoopback(t.hostname()) {
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "servicebus: %s: UseDevelopmentEmulator sends the key in plaintext beyond the loopback", t.host)
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "servicebus: %s: UseDevelopmentEmulator would send the key in plaintext, so it needs a loopback host", t.host)
 	}
 	o, err := collect(opts)
 	if err != nil {
@@ -92,7 +92,7 @@ func FromConnectionString(connectionString string, opts ...Option) (broker.Conn,
 // the host NAME.servicebus.windows.net.
 func FromCredential(namespace string, credential azcore.TokenCredential, opts ...Option) (broker.Conn, error) {
 	if namespace == "" || credential == nil || strings.ContainsAny(namespace, "/@?# ") {
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "servicebus: want the host of a namespace and a credential")
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "servicebus: FromCredential needs a namespace host, such as NAME.servicebus.windows.net, and a credential")
 	}
 	o, err := collect(opts)
 	if err != nil {

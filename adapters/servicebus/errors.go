@@ -21,16 +21,16 @@ import (
 // The causes of errors that this package detects itself. Each is wrapped together with one of
 // package broker's errors.
 var (
-	errSessionLost = errors.New("the session is lost")
-	errLinkLost    = errors.New("the link is lost")
-	errConnLost    = errors.New("the connection is lost")
+	errSessionLost = errors.New("the session's lock was lost")
+	errLinkLost    = errors.New("the AMQP link was lost")
+	errConnLost    = errors.New("the connection was lost")
 	errIdleLink    = errors.New("the link is replaced, because the service may have detached it")
-	errNoAnswer    = errors.New("no answer came in time")
+	errNoAnswer    = errors.New("the service didn't respond in time")
 	errNotSent     = errors.New("not sent")
-	errGone        = errors.New("the delivery has ended, by this settle or otherwise")
+	errGone        = errors.New("the message is gone, but this settle may not be what removed it")
 	errNoSession   = errors.New("no session has messages")
 	errPanic       = errors.New("the Azure SDK panicked, as it does on a message whose DeadLetterReason isn't a string")
-	errNoAdmin     = errors.New("the connection was made without an admin client")
+	errNoAdmin     = errors.New("the connection has no admin client")
 	errNackDelay   = errors.New("a nack can't have a delay: Service Bus redelivers at once (SB-F-21)")
 	errDeadAlready = errors.New("the message is in a dead-letter queue already")
 )

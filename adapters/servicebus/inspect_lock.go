@@ -112,7 +112,7 @@ func (s *lockScanner) Remove(ctx context.Context, tokens []lockToken) error {
 		})
 	})
 	if err != nil {
-		return failure(ctx, err, "remove dead letters from %s: some may have stayed", s.name)
+		return failure(ctx, err, "remove dead letters from %s: some may not have been removed", s.name)
 	}
 	return nil
 }

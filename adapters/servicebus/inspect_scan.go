@@ -40,7 +40,7 @@ func (c *conn) ScanDeadLetters(ctx context.Context, e broker.Entity, scan broker
 	}
 	if scan.Removes && in.src.subQueue == 0 { // a sub-queue counts no deliveries (SB-F-45)
 		if in.facts == nil {
-			return broker.Errorf(broker.ErrUnsupported, lookupErr, "remove dead letters from %s: its delivery limit must be checked first", in.name)
+			return broker.Errorf(broker.ErrUnsupported, lookupErr, "remove dead letters from %s: can't look up its delivery limit, which the removal could exceed", in.name)
 		}
 		if err := in.liftDeliveryLimit(ctx, e); err != nil {
 			return err
@@ -61,7 +61,7 @@ func (c *conn) ScanDeadLetters(ctx context.Context, e broker.Entity, scan broker
 		}
 	}
 	if err == nil && before.deadLettered > 0 {
-		return broker.Errorf(broker.ErrIncomplete, nil, "scan dead letters of %s: %d more have moved on to its sub-queue; scan the subscription %[1]s%[3]s too",
+		return broker.Errorf(broker.ErrIncomplete, nil, "scan dead letters of %s: %d more messages are in its own dead-letter sub-queue; scan the subscription %[1]s%[3]s too",
 			in.name, before.deadLettered, deadLetterSuffix)
 	}
 	return err
@@ -76,7 +76,7 @@ func (in *inspection) liftDeliveryLimit(ctx context.Context, e broker.Entity) er
 	}
 	refuse := func(cause error) error {
 		return broker.Errorf(broker.ErrUnsupported, cause,
-			"remove dead letters from %s: that counts a delivery for each message that stays, and the limit is %d; set its MaxDeliveryCount to %d", in.name, limit, unlimitedDeliveries)
+			"remove dead letters from %s: removing counts a delivery for each message that stays, and the entity's delivery limit is only %d; set its MaxDeliveryCount to %d", in.name, limit, unlimitedDeliveries)
 	}
 	if e.Group != broker.DeadLetterGroup || in.facts.metadata != metadata || limit != defaultDeliveries {
 		return refuse(nil)

@@ -82,7 +82,7 @@ func (s *sessionScanner) acceptNext(ctx context.Context) error {
 	}
 	if len(s.lockedSessions()) > maxScannedSessions {
 		return broker.Errorf(broker.ErrIncomplete, nil,
-			"scan dead letters of %s: a scan can pass at most %d sessions without emptying them; redrive or delete some first", s.name, maxScannedSessions)
+			"scan dead letters of %s: a scan can hold at most %d sessions that it doesn't empty; redrive or delete some first", s.name, maxScannedSessions)
 	}
 	if s.pending == nil {
 		s.pending = s.acceptor.startAccept(s.c.client, s.c.sockets, nil)
@@ -148,7 +148,7 @@ func (s *sessionScanner) lockedSessions() []*link {
 func (s *sessionScanner) Remove(ctx context.Context, sequences []int64) error {
 	err := firstError(len(sequences), func(i int) error { return complete(ctx, s.current, s.lastBatch[sequences[i]]) })
 	if err != nil {
-		return failure(ctx, err, "remove dead letters from %s: some may have stayed", s.name)
+		return failure(ctx, err, "remove dead letters from %s: some may not have been removed", s.name)
 	}
 	s.removed += len(sequences)
 	return nil

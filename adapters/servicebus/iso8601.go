@@ -27,7 +27,7 @@ func formatDuration(d time.Duration) string {
 // writes them. A value that overflows time.Duration, such as the service's "forever"
 // (P10675199DT2H48M5.4775807S), gives the longest duration.
 func parseDuration(s string) (time.Duration, error) {
-	bad := broker.Errorf(broker.ErrInvalid, nil, "duration %q", s)
+	bad := broker.Errorf(broker.ErrInvalid, nil, "%q is not an ISO 8601 duration", s)
 	rest, ok := strings.CutPrefix(s, "P")
 	if !ok || rest == "" || strings.HasSuffix(rest, "T") {
 		return 0, bad

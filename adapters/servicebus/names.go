@@ -61,7 +61,7 @@ func parseSource(name string) (s source, err error) {
 // Subscription implements driver.GroupedConn. A group is a subscription of the topic.
 func (c *conn) Subscription(e broker.Entity) (string, error) {
 	if !validPath(e.Group, 50) || strings.Contains(e.Group, "/") {
-		return "", broker.Errorf(broker.ErrInvalid, nil, "group %q: want letters, digits, and '.', '-' and '_' between them, at most 50", e.Group)
+		return "", broker.Errorf(broker.ErrInvalid, nil, "group %q: want 1 to 50 letters, digits, '_', '.' and '-', with no '.' or '-' at either end", e.Group)
 	}
 	if strings.Contains(e.Topic, "/") {
 		return e.Topic + "/Subscriptions/" + e.Group, checkTopic(e.Topic)
@@ -72,7 +72,7 @@ func (c *conn) Subscription(e broker.Entity) (string, error) {
 // checkTopic returns an error unless topic is a valid name of a queue or topic to send to.
 func checkTopic(topic string) error {
 	if !validPath(topic, 260) {
-		return broker.Errorf(broker.ErrInvalid, nil, "topic %q: want letters, digits, '.', '-', '_' and '/' between them, at most 260", topic)
+		return broker.Errorf(broker.ErrInvalid, nil, "topic %q: want 1 to 260 letters, digits, '_', '.', '-' and single '/', with no '.', '-' or '/' at either end", topic)
 	}
 	return nil
 }

@@ -126,7 +126,7 @@ func SessionConnections(n int) Option {
 func Clock(c driver.Clock) Option {
 	return func(o *options) error {
 		if c == nil {
-			return broker.Errorf(broker.ErrInvalid, nil, "servicebus: no clock")
+			return broker.Errorf(broker.ErrInvalid, nil, "servicebus: the clock is nil")
 		}
 		o.now = c.Now
 		return nil

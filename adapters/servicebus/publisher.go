@@ -57,8 +57,9 @@ func (c *conn) OpenPublisher(ctx context.Context, topic string, o broker.Publish
 	p.sendOnce = p.limits.Window == 0 || o.Semantics == broker.AtMostOnce
 	if p.limits.Window == 0 && c.sockets == nil {
 		c.resendWarning.Do(func() {
-			c.ReportWarning(fmt.Errorf("servicebus: %s has no known duplicate detection, and a client that was given to New can store a publish twice: "+
-				"enable duplicate detection, or use Dial; RetryOptions.MaxRetries of -1 prevents most such copies", topic))
+			c.ReportWarning(fmt.Errorf("servicebus: %s has no known duplicate detection, and the SDK client that was passed to New can store "+
+				"a publish twice; enable duplicate detection, or use Dial; RetryOptions.MaxRetries of -1 prevents "+
+				"most such copies", topic))
 		})
 	}
 	return p, nil

@@ -82,7 +82,7 @@ func (c *conn) OpenReceiver(ctx context.Context, subscription string, o broker.R
 		subscription, src = src.topic, source{queue: src.topic}
 	}
 	if o.StartFrom != nil {
-		return nil, broker.Errorf(broker.ErrUnsupported, nil, "open receiver %s: StartFrom: Service Bus keeps only unsettled messages", subscription)
+		return nil, broker.Errorf(broker.ErrUnsupported, nil, "open receiver %s: StartFrom does not apply, because Service Bus keeps only unsettled messages; remove the option", subscription)
 	}
 	if err := c.unused.use(ctx, src.queue, src.topic); err != nil {
 		return nil, failure(ctx, err, "open receiver %s", subscription)

@@ -56,8 +56,8 @@ func (p *sessionPool) turnIsOver(b *receiveLink, since time.Time) bool {
 func (p *sessionPool) watchLimit(credit int) <-chan time.Time {
 	stalled, recheck := p.stall.Check(credit > 0 && p.r.served.Load() >= maxSessions, p.taken)
 	if stalled {
-		p.r.ReportWarning(broker.Errorf(broker.ErrBusy, nil, "receive from %s: no other session is accepted, because all %d that this receiver may hold "+
-			"have had only unsettled deliveries for %s; add receivers, or settle the deliveries", p.r.name, maxSessions, stall.After))
+		p.r.ReportWarning(broker.Errorf(broker.ErrBusy, nil, "receive from %s: can't accept another session: this receiver holds its maximum of %d, and nothing in "+
+			"them was settled for %s; add receivers, or settle the deliveries", p.r.name, maxSessions, stall.After))
 	}
 	return recheck
 }

@@ -57,7 +57,7 @@ const maxDials = 10
 type dialLimitError struct{ last error }
 
 func (e dialLimitError) Error() string {
-	return fmt.Sprintf("pausing after %d attempts to connect within a second: %v", maxDials, cmp.Or(e.last, errConnLost))
+	return fmt.Sprintf("reconnecting is paused after %d attempts to connect within a second: %v", maxDials, cmp.Or(e.last, errConnLost))
 }
 
 // NonRetriable marks the error for the Azure SDK.

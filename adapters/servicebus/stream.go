@@ -145,7 +145,7 @@ func (r *receiver) streamQueue(ctx context.Context, credit int, out *driver.Batc
 	b.sightings.Store(0)
 	switch {
 	case r.overfetches(b, p.ms, credit):
-		r.ReportWarning(broker.Errorf(broker.ErrBusy, nil, "receive from %s: replacing the link, because %d MiB of bodies have arrived and it has credit for more than was requested", r.name, b.surplus>>20))
+		r.ReportWarning(broker.Errorf(broker.ErrBusy, nil, "receive from %s: reopening the link to stop prefetching, because %d MiB of bodies have arrived beyond what was requested", r.name, b.surplus>>20))
 		r.retireNow(b)
 	case b.credits > 0:
 		r.streamPull(b, want-got)

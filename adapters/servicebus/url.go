@@ -58,11 +58,11 @@ func parseTarget(u *url.URL) (*target, error) {
 	switch {
 	case !t.plain:
 	case !loopback:
-		p.Failf("plaintext needs a loopback host")
+		p.Failf("a connection without TLS needs a loopback host")
 	case hasCA:
 		p.Failf("the parameter ca needs tls=true")
 	case u.Query().Has("admin") && !urlparse.IsLoopback(adminHost):
-		p.Invalid("admin", "plaintext needs a loopback host")
+		p.Invalid("admin", "a connection without TLS needs a loopback host")
 	}
 	return t, p.Err()
 }

@@ -84,7 +84,7 @@ func (c *conn) queueOf(e broker.Entity) (ref, error) {
 	}
 	sub, err := c.queueRef(e.Subscription)
 	if err == nil && (sub.base != r.base || (sub.kind == allFIFO) != (r.kind == allFIFO)) {
-		err = broker.Errorf(broker.ErrInvalid, nil, "topic %s: subscription %s: a queue is its own subscription; for several, add fanout=sns to the URL", e.Topic, e.Subscription)
+		err = broker.Errorf(broker.ErrInvalid, nil, "topic %s: subscription %s must name the same queue; for several subscriptions, add fanout=sns to the URL", e.Topic, e.Subscription)
 	}
 	return r, err
 }
@@ -130,21 +130,21 @@ func checkSettings(e broker.Entity, fifo bool) error {
 	}
 	switch {
 	case e.Ordered && !fifo:
-		return unsupported("a standard queue has no order: name it %s.fifo, or open the connection with fifo=true", e.Topic)
+		return unsupported("Ordered is set, but a standard queue has no order; name it %s.fifo, or open the connection with fifo=true", e.Topic)
 	case e.Window > 0 && !fifo:
-		return unsupported("a standard queue has no dedup window: name it %s.fifo, or open the connection with fifo=true", e.Topic)
+		return unsupported("Window is set, but a standard queue has no dedup window; name it %s.fifo, or open the connection with fifo=true", e.Topic)
 	case e.Window > 0 && e.Window != dedupWindow:
-		return unsupported("a window of %s: a FIFO queue's is %s", e.Window, dedupWindow)
+		return unsupported("Window is %s, but a FIFO queue's dedup window is fixed at %s", e.Window, dedupWindow)
 	case e.Partitions > 1:
-		return unsupported("%d partitions: a queue has none", e.Partitions)
+		return unsupported("Partitions is %d, but a queue has no partitions", e.Partitions)
 	case e.Lease%time.Second != 0 || e.Lease > maxLease:
-		return unsupported("a lease of %s: want whole seconds, up to %s", e.Lease, maxLease)
+		return unsupported("Lease is %s, want whole seconds up to %s", e.Lease, maxLease)
 	case e.MaxDeliveries > 0 && e.DeadLetter == "":
-		return unsupported("a limit of %d deliveries without a dead-letter queue", e.MaxDeliveries)
+		return unsupported("MaxDeliveries is %d, which needs a dead-letter queue; set DeadLetter", e.MaxDeliveries)
 	case e.MaxDeliveries > maxReceives:
-		return unsupported("a limit of %d deliveries: the highest is %d", e.MaxDeliveries, maxReceives)
+		return unsupported("MaxDeliveries is %d, but SQS allows at most %d", e.MaxDeliveries, maxReceives)
 	case messageLimit(e.MaxBody) > maxMessage:
-		return unsupported("bodies of %d bytes: in base64 and with attributes a message would be over %d", e.MaxBody, maxMessage)
+		return unsupported("MaxBody is %d, but in base64 and with attributes such a message would exceed the limit of %d bytes", e.MaxBody, maxMessage)
 	}
 	return nil
 }
@@ -177,9 +177,9 @@ func (c *conn) specsOf(e broker.Entity, r ref, fifo bool) (w queueSpec, dead *qu
 	case err != nil:
 		return w, nil, err
 	case !d.admits(fifo) || d.kind == either && fifo && !portable(e) && c.topics == nil:
-		return w, nil, broker.Errorf(broker.ErrInvalid, nil, "ensure %s: dead-letter queue %s: one of the two is FIFO and the other isn't", e.Topic, e.DeadLetter)
+		return w, nil, broker.Errorf(broker.ErrInvalid, nil, "ensure %s: the queue and its dead-letter queue %s must both be FIFO or both be standard", e.Topic, e.DeadLetter)
 	case d.base == r.base && d.owner == r.owner:
-		return w, nil, broker.Errorf(broker.ErrInvalid, nil, "ensure %s: it can't be its own dead-letter queue", e.Topic)
+		return w, nil, broker.Errorf(broker.ErrInvalid, nil, "ensure %s: a queue can't be its own dead-letter queue", e.Topic)
 	}
 	dead = &queueSpec{ref: d, fifo: fifo, groupScope: w.groupScope, retention: deadLetterRetention}
 	if portable(e) && d.owner == "" {
@@ -195,7 +195,7 @@ func (c *conn) ensureQueues(ctx context.Context, w queueSpec, dead *queueSpec) (
 		// Receivers look the dead-letter queue up by a name without .fifo, so they could find
 		// an existing queue of the other kind.
 		if q, err := c.findQueue(ctx, dead.ref); err == nil && !q.guessed && q.FIFO != dead.fifo {
-			return nil, nil, broker.Errorf(broker.ErrConflict, nil, "ensure %s: dead-letter queue %s exists, and only one of the two is FIFO", w, q.Name)
+			return nil, nil, broker.Errorf(broker.ErrConflict, nil, "ensure %s: the queue and the existing dead-letter queue %s must both be FIFO or both be standard", w, q.Name)
 		}
 	}
 	if dead != nil {
@@ -286,13 +286,13 @@ func compare(q *Queue, w queueSpec, made bool) error {
 	case w.lease > 0 && q.Lease != w.lease:
 		return differs("a lease of", q.Lease, w.lease)
 	case w.maxMessage > 0 && q.MaxMessage != w.maxMessage:
-		return differs("a message limit (of base64 and attributes) of", q.MaxMessage, w.maxMessage)
+		return differs("a message size limit (for a base64 body plus attributes) of", q.MaxMessage, w.maxMessage)
 	case w.groupScope && !q.GroupScope:
 		return differs("the dedup scope", "queue", "messageGroup")
 	case w.deadLetter != "" && q.DeadLetter != w.deadLetter:
 		return differs("the dead-letter queue", strconv.Quote(q.DeadLetter), strconv.Quote(w.deadLetter))
 	case w.maxDeliveries > 0 && q.MaxDeliveries != w.maxDeliveries:
-		return differs("a limit of deliveries of", q.MaxDeliveries, w.maxDeliveries)
+		return differs("a delivery limit of", q.MaxDeliveries, w.maxDeliveries)
 	}
 	return nil
 }

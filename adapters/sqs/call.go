@@ -174,7 +174,7 @@ func (b *outgoing) start() bool {
 	return b.state.CompareAndSwap(unread, begun) || b.state.Load() == begun
 }
 
-var errSealed = errors.New("the call has returned")
+var errSealed = errors.New("the request body was read after its call had returned")
 
 // Read implements io.ReadCloser.
 func (b *outgoing) Read(p []byte) (int, error) {

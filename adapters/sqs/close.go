@@ -107,7 +107,7 @@ func (r *receiver) releaseAll(ctx context.Context) error {
 	}
 	wait.Wait()
 	if first != nil {
-		return broker.Errorf(classify(first, nil).kind, first, "close receiver of %s: %d deliveries are redelivered after their lease", r.q.Name, left)
+		return broker.Errorf(classify(first, nil).kind, first, "close receiver of %s: %d unsettled messages can't be released, and will be redelivered when their leases end", r.q.Name, left)
 	}
 	return nil
 }

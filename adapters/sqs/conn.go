@@ -24,10 +24,10 @@ func New(client *awssqs.Client, opts ...Option) (broker.Conn, error) {
 		return nil, err
 	}
 	if client == nil {
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "sqs: no client")
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "sqs: the client is nil")
 	}
 	if o.transport != nil {
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "sqs: WithTransport belongs to Dial: the client exists already")
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "sqs: WithTransport applies only to Dial, because New takes an existing client")
 	}
 	return driver.New(newConn(client, o)), nil
 }
@@ -59,13 +59,13 @@ func (c *conn) Now() time.Time { return c.opts.now() }
 
 // NoTransactions implements driver.NoTransactions.
 func (c *conn) NoTransactions() string {
-	return "SQS has no transactions: a batch is a number of requests, each with its own answer (SQS-F-41); use package dedup's outbox and inbox"
+	return "SQS has no transactions, and each entry of a batch succeeds or fails separately (SQS-F-41); use package dedup's outbox and inbox"
 }
 
 // warnOnce reports the first denied lookup of an entity.
 func (c *conn) warnOnce(entity string, err error) {
 	if _, warned := c.warned.LoadOrStore(entity, true); !warned {
-		c.ReportWarning(fmt.Errorf("sqs: %s: using the stated settings or defaults, because a lookup was denied: %w", entity, err))
+		c.ReportWarning(fmt.Errorf("sqs: %s: a lookup was denied, so the settings of the Entity or the defaults are assumed: %w", entity, err))
 	}
 }
 

@@ -33,7 +33,7 @@ func (c *conn) deadLetterQueue(q *Queue, stated broker.Entity) (*ref, error) {
 	}
 	dead, err := c.deadLetterRef(stated)
 	if err == nil && !dead.admits(q.FIFO) {
-		err = broker.Errorf(broker.ErrInvalid, nil, "open receiver %s: dead-letter queue %s: one of the two is FIFO and the other isn't", q.Name, stated.DeadLetter)
+		err = broker.Errorf(broker.ErrInvalid, nil, "open receiver %s: the queue and its dead-letter queue %s must both be FIFO or both be standard", q.Name, stated.DeadLetter)
 	}
 	// Both queues are in the same account. With the account known, the dead-letter queue can
 	// be used even if GetQueueUrl is denied.

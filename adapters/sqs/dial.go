@@ -142,11 +142,11 @@ func (t *target) config(ctx context.Context) (aws.Config, error) {
 		if t.profile != "" {
 			kind = broker.ErrUnauthorized
 		}
-		return aws.Config{}, broker.Errorf(kind, err, "sqs://%s: configuration", t.host)
+		return aws.Config{}, broker.Errorf(kind, err, "sqs://%s: load the AWS configuration", t.host)
 	}
 	if cfg.Region == "" {
 		if t.host == "" {
-			return aws.Config{}, broker.Errorf(broker.ErrInvalid, nil, "sqs://: no region: give region=, AWS_REGION or a profile that has one")
+			return aws.Config{}, broker.Errorf(broker.ErrInvalid, nil, "sqs://: no region is set; use the URL parameter region, AWS_REGION or a profile that has one")
 		}
 		cfg.Region = endpointRegion
 	}

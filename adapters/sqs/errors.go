@@ -16,9 +16,9 @@ import (
 
 // The adapter wraps these causes in addition to the broker error.
 var (
-	errNoAnswer = errors.New("the response doesn't name the entry")
+	errNoAnswer = errors.New("the batch response has no result for this entry")
 	errChecksum = errors.New("the MD5 of the body or the attributes does not match")
-	errBehind   = errors.New("an earlier message of its key is not known to be stored")
+	errBehind   = errors.New("an earlier message of its key may not have been stored")
 	errNotSent  = errors.New("not sent")
 	errGone     = errors.New("another consumer may hold the message by now")
 	errNoLetter = errors.New("no dead-letter queue is known; give the queue a redrive policy, or pass Entity.DeadLetter to broker.Subscribe")

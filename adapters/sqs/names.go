@@ -110,7 +110,7 @@ func (c *conn) parse(service, name string, longest int) (r ref, _ error) {
 		return bad("not an ARN of this service; an SNS topic needs fanout=sns in the URL, and a queue is then a subscription")
 	}
 	if own := c.client.Options().Region; region != "" && region != own {
-		return bad("it is in %s and the connection in %s; set region=%s", region, own, region)
+		return bad("it is in region %s, but the connection uses %s; set region=%s", region, own, region)
 	}
 	if owner, rest, ok := strings.Cut(path, "/"); ok || r.exact {
 		if !accountID(owner) {
@@ -121,7 +121,7 @@ func (c *conn) parse(service, name string, longest int) (r ref, _ error) {
 	base, fifo := strings.CutSuffix(path, fifoSuffix)
 	switch r.kind = c.opts.mode; {
 	case fifo && r.kind == standard:
-		return bad("a FIFO name, on a connection with fifo=false")
+		return bad("the name ends in .fifo, but the connection has fifo=false")
 	case fifo:
 		r.kind = allFIFO
 	case r.exact:

@@ -50,7 +50,7 @@ func collect(opts []Option) (options, error) {
 		}
 	}
 	if o.highThroughput && o.mode == standard {
-		return options{}, broker.Errorf(broker.ErrInvalid, nil, "sqs: high throughput is a setting of FIFO queues, and fifo=false excludes them")
+		return options{}, broker.Errorf(broker.ErrInvalid, nil, "sqs: high throughput needs FIFO queues, so it can't be combined with fifo=false")
 	}
 	return o, nil
 }
@@ -154,7 +154,7 @@ func MaxRequests(n int) Option {
 func Clock(c driver.Clock) Option {
 	return func(o *options) error {
 		if c == nil {
-			return broker.Errorf(broker.ErrInvalid, nil, "sqs: no clock")
+			return broker.Errorf(broker.ErrInvalid, nil, "sqs: the clock is nil")
 		}
 		o.now = c.Now
 		return nil
@@ -166,7 +166,7 @@ func Clock(c driver.Clock) Option {
 func WithTransport(wrap func(http.RoundTripper) http.RoundTripper) Option {
 	return func(o *options) error {
 		if wrap == nil {
-			return broker.Errorf(broker.ErrInvalid, nil, "sqs: no transport")
+			return broker.Errorf(broker.ErrInvalid, nil, "sqs: the transport is nil")
 		}
 		o.transport = wrap
 		return nil

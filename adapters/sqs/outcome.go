@@ -85,7 +85,7 @@ func (r *receiver) untouched(op *driver.Op, h *held, kind, cause error) {
 		kind, cause = broker.ErrUnknownOutcome, errors.Join(kind, cause)
 	}
 	op.Settlement.Outcome = broker.Outcome{Err: broker.Errorf(kind, cause,
-		"%s %q on %s: not done", op.Settlement.Action, op.Settlement.Delivery.ID, r.q.Name)}
+		"%s %q on %s: not applied", op.Settlement.Action, op.Settlement.Delivery.ID, r.q.Name)}
 	if !op.Again && op.Settlement.Action != broker.Extend {
 		h.restore()
 	}

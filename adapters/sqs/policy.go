@@ -21,7 +21,7 @@ type queuePolicy map[string]any
 func parsePolicy(text string) (queuePolicy, error) {
 	p := queuePolicy{"Version": "2012-10-17"}
 	if err := json.Unmarshal([]byte(cmp.Or(text, "{}")), &p); err != nil || p == nil {
-		return nil, fmt.Errorf("not a JSON object: %s", text)
+		return nil, fmt.Errorf("the policy is not a JSON object: %s", text)
 	}
 	return p, nil
 }

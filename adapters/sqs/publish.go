@@ -149,7 +149,7 @@ func (x *publishing) add(c *chunk, i int) bool {
 	}
 	if e.size > q.MaxMessage {
 		x.receipts[i] = broker.Receipt{Verdict: broker.Refused, Err: broker.Errorf(broker.ErrTooLarge, nil,
-			"publish %q to %s: %d bytes with its attributes, over %d", m.ID, q.Name, e.size, q.MaxMessage)}
+			"publish %q to %s: the message has %d bytes with its attributes, over the limit of %d", m.ID, q.Name, e.size, q.MaxMessage)}
 		return true
 	}
 	if size := c.size + e.size; size > maxMessage || x.p.toTopic() && size > q.MaxMessage {

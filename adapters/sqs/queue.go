@@ -126,7 +126,7 @@ func (c *conn) lookUpQueue(ctx context.Context, r ref, name string) (*Queue, err
 		}
 		if found, err := c.admin.GetQueueUrl(ctx, in); err == nil {
 			q.URL, q.guessed = aws.ToString(found.QueueUrl), false
-		} else if err = failure(ctx, err, "queue %s", name); !absent(err) {
+		} else if err = failure(ctx, err, "look up queue %s", name); !absent(err) {
 			return nil, err
 		} else if owner == "" {
 			return nil, fmt.Errorf("%w (a role without sqs:GetQueueUrl gets this error too; it needs account= in the URL, or the queue's URL or ARN as the name)", err)
@@ -160,7 +160,7 @@ func (c *conn) assume(q *Queue, stated broker.Entity) {
 	}
 	why := q.denied
 	if q.guessed && !q.FIFO {
-		why = fmt.Errorf("%w (if it is FIFO, state Entity.Ordered or use fifo=true)", why)
+		why = fmt.Errorf("%w (if the queue is FIFO, set Entity.Ordered or fifo=true)", why)
 	}
 	c.warnOnce(q.Name, why)
 	q.Lease = min(cmp.Or(stated.Lease, c.opts.lease), maxLease)

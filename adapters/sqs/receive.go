@@ -69,7 +69,7 @@ type lost struct {
 
 func (c *conn) OpenReceiver(ctx context.Context, subscription string, o broker.ReceiverOptions) (driver.Receiver, error) {
 	if o.StartFrom != nil {
-		return nil, broker.Errorf(broker.ErrUnsupported, nil, "open receiver %s: StartFrom: a queue has no positions to go to", subscription)
+		return nil, broker.Errorf(broker.ErrUnsupported, nil, "open receiver %s: StartFrom does not apply, because a queue has no positions; remove the option", subscription)
 	}
 	e := o.Entity
 	queue, err := c.queueRef(subscription)
@@ -392,7 +392,7 @@ func (r *receiver) collect(p *poll, most int, out *driver.Batch) {
 	for ; i < len(p.out) && len(s.items) < room; i++ {
 		m := &p.out[i]
 		if m.ReceiptHandle == nil {
-			r.deferError(broker.Errorf(broker.ErrRefused, nil, "receive from %s: a message came without a receipt handle", r.q.Name))
+			r.deferError(broker.Errorf(broker.ErrRefused, nil, "receive from %s: SQS returned a message without a receipt handle", r.q.Name))
 			continue
 		}
 		group := m.Attributes[string(types.MessageSystemAttributeNameMessageGroupId)]

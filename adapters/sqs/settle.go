@@ -171,7 +171,7 @@ func (s *settling) extend(i int, now time.Time) {
 }
 
 func errTooLate(left time.Duration) error {
-	return errors.New("a delivery is held for twelve hours at most, and " + max(left, 0).Truncate(time.Second).String() + " of it are left")
+	return errors.New("SQS limits a lease to twelve hours in total, and only " + max(left, 0).Truncate(time.Second).String() + " of that time is left")
 }
 
 // send sends all requests, as many at a time as the options allow.

@@ -27,7 +27,7 @@ func (c *conn) ensureFanOut(ctx context.Context, e broker.Entity) error {
 			return err
 		}
 	} else if e.Lease > 0 || e.DeadLetter != "" {
-		return broker.Errorf(broker.ErrInvalid, nil, "ensure %s: a lease or a dead-letter topic belongs to a group, and none is named", e.Topic)
+		return broker.Errorf(broker.ErrInvalid, nil, "ensure %s: Lease and DeadLetter need a Group or Subscription", e.Topic)
 	}
 	fifo, err := c.chooseTopicFIFO(ctx, e, tr, qr)
 	if err != nil {
@@ -38,7 +38,7 @@ func (c *conn) ensureFanOut(ctx context.Context, e broker.Entity) error {
 		return err
 	}
 	if !qr.admits(fifo) {
-		return broker.Errorf(broker.ErrInvalid, nil, "ensure %s: queue %s: one of the two is FIFO and the other isn't", e.Topic, e.Subscription)
+		return broker.Errorf(broker.ErrInvalid, nil, "ensure %s: the topic and its queue %s must both be FIFO or both be standard", e.Topic, e.Subscription)
 	}
 	if fifo && e.Subscription != "" {
 		if err := c.checkNotHidden(ctx, e, qr); err != nil {
@@ -142,7 +142,7 @@ func (c *conn) ensureTopic(ctx context.Context, e broker.Entity, r ref, fifo boo
 	case t.denied != nil:
 		return nil, fmt.Errorf("ensure %s: %w", name, t.denied)
 	case limit > 0 && t.MaxMessage != limit:
-		return nil, broker.Errorf(broker.ErrConflict, nil, "ensure %s: the topic has a message limit (of base64 and attributes) of %d, not the requested %d", name, t.MaxMessage, limit)
+		return nil, broker.Errorf(broker.ErrConflict, nil, "ensure %s: the topic has a message size limit (for a base64 body plus attributes) of %d, not the requested %d", name, t.MaxMessage, limit)
 	case fifo && c.opts.highThroughput && !t.GroupScope:
 		return nil, broker.Errorf(broker.ErrConflict, nil, "ensure %s: the topic has the dedup scope Topic, not the requested MessageGroup", name)
 	case r.owner != "":

@@ -125,7 +125,7 @@ func (c *conn) admitTopic(ctx context.Context, t, q *Queue) error {
 	case q.MaxMessage < t.MaxMessage:
 		return conflict(nil, "the topic accepts %d bytes and the queue only %d; raise the queue's MaximumMessageSize", t.MaxMessage, q.MaxMessage)
 	case strings.HasSuffix(q.kmsKey, "alias/aws/sqs"): // SQS-F-709
-		return conflict(nil, "the queue is encrypted with alias/aws/sqs; use SQS-managed encryption, or your own KMS key with a policy that admits SNS")
+		return conflict(nil, "the queue is encrypted with alias/aws/sqs; use SQS-managed encryption, or your own KMS key with a policy that allows SNS to use it")
 	}
 	text, deadline := q.policy, time.Now().Add(policyTimeout)
 	for fresh := false; ; fresh = true {
@@ -142,10 +142,10 @@ func (c *conn) admitTopic(ctx context.Context, t, q *Queue) error {
 			}
 			return nil
 		case time.Now().After(deadline):
-			return conflict(nil, "the statement that admits the topic is still missing from the queue's policy after %s; another client may be overwriting it", policyTimeout)
+			return conflict(nil, "the statement that lets the topic send is still missing from the queue's policy after %s; another client may be overwriting it", policyTimeout)
 		case fresh: // write only a policy that was just read, to avoid undoing another client's change
 			if err := c.writePolicy(ctx, q, policy.allowing(t.ARN, q.ARN)); errors.Is(err, broker.ErrUnauthorized) {
-				return conflict(err, "the queue's policy does not admit the topic")
+				return conflict(err, "the queue's policy does not let the topic send to it")
 			} else if err != nil {
 				return err
 			}

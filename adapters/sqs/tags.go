@@ -52,7 +52,7 @@ func checkOwner(name string, tags map[string]string, w queueSpec) error {
 	differs := func(tag, value string) bool { return value != "" && tags[tag] != "" && tags[tag] != value }
 	switch {
 	case differs(tagTopic, w.topic):
-		return broker.Errorf(broker.ErrConflict, nil, "topic %s: its native name %s belongs to topic %s", w.topic, name, tags[tagTopic])
+		return broker.Errorf(broker.ErrConflict, nil, "topic %s: its name on AWS, %s, is already used by topic %s; choose another name", w.topic, name, tags[tagTopic])
 	case differs(tagGroup, w.group):
 		return broker.Errorf(broker.ErrUnsupported, nil,
 			"group %s: queue %s belongs to group %s, and SQS has no fan-out; add fanout=sns to the URL for several groups", w.group, name, tags[tagGroup])
@@ -89,7 +89,7 @@ func (c *conn) claim(ctx context.Context, q *Queue, w queueSpec, made bool) (*Qu
 		return nil, err
 	}
 	if _, err := c.admin.TagQueue(ctx, &awssqs.TagQueueInput{QueueUrl: &q.URL, Tags: map[string]string{tagGroup: w.group}}); err != nil {
-		return q, c.warnIfDenied(q.Name, failure(ctx, err, "ensure %s: record its group", w))
+		return q, c.warnIfDenied(q.Name, failure(ctx, err, "ensure %s: tag the queue with its group", w))
 	}
 	tags, err = c.tagsOf(ctx, q) // another group may have claimed the queue at the same time
 	return q, cmp.Or(err, checkOwner(q.Name, tags, queueSpec{group: w.group}))

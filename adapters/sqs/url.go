@@ -47,7 +47,7 @@ func parseTarget(u *url.URL) (*target, error) {
 	t.parseParameters(p)
 	switch {
 	case t.key != "" && (t.profile != "" || t.anonymous), t.profile != "" && t.anonymous:
-		p.Failf("credentials, profile and anonymous exclude each other")
+		p.Failf("use only one of credentials in the URL, profile and anonymous")
 	case t.anonymous && t.host == "":
 		p.Failf("anonymous=true needs an endpoint as the host")
 	case t.plain && t.host == "":

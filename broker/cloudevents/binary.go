@@ -51,7 +51,7 @@ func (b Binding) Encode(e Event) (broker.Message, error) {
 		return broker.Message{}, err
 	}
 	if isStructured(e.DataContentType) && b != NATS {
-		return broker.Message{}, invalid("data of type %s would be taken for the event itself; use Structured", e.DataContentType)
+		return broker.Message{}, invalid("in binary mode, a reader would mistake data of type %s for a structured event; use Structured", e.DataContentType)
 	}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		h := broker.Header{Key: b.prefix() + name, Value: fmt.Sprint(all[name])}

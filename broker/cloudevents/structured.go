@@ -29,7 +29,7 @@ func Structured(e Event) (broker.Message, error) {
 		all["data_base64"] = e.Data
 	}
 	if m.Body, err = json.Marshal(all); err != nil {
-		return broker.Message{}, invalid("the data is not %s: %v", e.DataContentType, err)
+		return broker.Message{}, invalid("the data is not valid %s: %v", e.DataContentType, err)
 	}
 	m.Headers = broker.Headers{{Key: broker.HeaderContentType, Value: ContentType}}
 	return m, nil
@@ -40,7 +40,7 @@ func Structured(e Event) (broker.Message, error) {
 func decodeStructured(contentType string, body []byte) (Event, error) {
 	labelled := isStructured(contentType)
 	if labelled && mediaType(contentType) != ContentType {
-		return Event{}, broker.Errorf(broker.ErrUnsupported, nil, "CloudEvent: format %s", contentType)
+		return Event{}, broker.Errorf(broker.ErrUnsupported, nil, "CloudEvent: the event format %s is not supported; use JSON", contentType)
 	}
 	var members map[string]json.RawMessage
 	if err := json.Unmarshal(body, &members); err != nil || members["specversion"] == nil {

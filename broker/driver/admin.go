@@ -64,7 +64,7 @@ func (c *conn) resolve(e broker.Entity) (broker.Entity, error) {
 	case e.Subscription != "":
 		return e, broker.Errorf(broker.ErrInvalid, nil, "topic %s: set Group (%s) or Subscription (%s), not both", e.Topic, e.Group, e.Subscription)
 	case !ok:
-		return e, broker.Errorf(broker.ErrUnsupported, nil, "group %s of %s: this adapter has native subscription names only", e.Group, e.Topic)
+		return e, broker.Errorf(broker.ErrUnsupported, nil, "group %s of %s: this adapter doesn't support Entity.Group; set Entity.Subscription", e.Group, e.Topic)
 	}
 	var err error
 	e.FanOut = true

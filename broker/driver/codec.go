@@ -155,15 +155,15 @@ func DecodeHeaders(s string) (broker.Headers, error) {
 	for part := range strings.SplitSeq(s, "&") {
 		key, value, ok := strings.Cut(part, "=")
 		if !ok {
-			return nil, broker.Errorf(broker.ErrInvalid, nil, "header %s: a part without a value", HeaderEnvelope)
+			return nil, broker.Errorf(broker.ErrInvalid, nil, "header %s is malformed: an entry has no '='", HeaderEnvelope)
 		}
 		k, err := url.QueryUnescape(key)
 		if err != nil {
-			return nil, broker.Errorf(broker.ErrInvalid, err, "header %s", HeaderEnvelope)
+			return nil, broker.Errorf(broker.ErrInvalid, err, "header %s is malformed", HeaderEnvelope)
 		}
 		v, err := url.QueryUnescape(value)
 		if err != nil {
-			return nil, broker.Errorf(broker.ErrInvalid, err, "header %s", HeaderEnvelope)
+			return nil, broker.Errorf(broker.ErrInvalid, err, "header %s is malformed", HeaderEnvelope)
 		}
 		hs = append(hs, broker.Header{Key: k, Value: v})
 	}

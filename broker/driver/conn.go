@@ -34,7 +34,7 @@ func Unfenced(c broker.Conn) (broker.Conn, error) {
 	inner.mu.Lock()
 	defer inner.mu.Unlock()
 	if inner.shut {
-		return nil, broker.Errorf(broker.ErrClosed, nil, "unfenced view")
+		return nil, broker.Errorf(broker.ErrClosed, nil, "create an unfenced view of the connection")
 	}
 	inner.open[view] = struct{}{}
 	return view, nil
@@ -224,7 +224,7 @@ func (c *conn) Close(ctx context.Context) error {
 // wait. If enter returns nil, the caller must call c.gate.leave.
 func (c *conn) enter(what, name string) error {
 	if name == "" {
-		return broker.Errorf(broker.ErrInvalid, nil, "%s: empty name", what)
+		return broker.Errorf(broker.ErrInvalid, nil, "%s: the name is empty", what)
 	}
 	if !c.gate.enter() {
 		return broker.Errorf(broker.ErrClosed, nil, "%s %s", what, name)

@@ -148,7 +148,7 @@ func (l *lease) admit(s *broker.Settlement, now int64, fenced bool) (pass, again
 			continue
 		case was.action != s.Action:
 			s.Outcome = broker.Outcome{State: was.known, Err: broker.Errorf(broker.ErrConflict, nil,
-				"%s %q: already settled by %s", s.Action, s.Delivery.ID, was.action)}
+				"%s %q: the delivery is already settled by %s", s.Action, s.Delivery.ID, was.action)}
 			return false, false
 		case was.phase == settling:
 			s.Outcome = broker.Outcome{Err: broker.Errorf(errUnderWay, broker.ErrUnknownOutcome, "%s %q", s.Action, s.Delivery.ID)}

@@ -115,7 +115,7 @@ func (p *publisher) unexplained(v broker.Verdict, id string) error {
 	if v == broker.Refused {
 		kind = broker.ErrRefused
 	}
-	return broker.Errorf(kind, nil, "publish %q to %s: no reason given", id, p.topic)
+	return broker.Errorf(kind, nil, "publish %q to %s: the adapter gave no reason", id, p.topic)
 }
 
 // publishRest publishes the n messages that have no receipt yet.
@@ -161,21 +161,21 @@ func (p *publisher) refuseAll(receipts []broker.Receipt, err error) ([]broker.Re
 func (p *publisher) check(m *broker.Message) error {
 	switch {
 	case m.ID == "":
-		return broker.Errorf(broker.ErrInvalid, nil, "publish to %s: the message has no ID; an adapter never invents one", p.topic)
+		return broker.Errorf(broker.ErrInvalid, nil, "publish to %s: the message has no ID; set Message.ID", p.topic)
 	case len(m.ID) > broker.MaxID:
-		return broker.Errorf(broker.ErrInvalid, nil, "publish to %s: the ID has %d bytes, over %d", p.topic, len(m.ID), broker.MaxID)
+		return broker.Errorf(broker.ErrInvalid, nil, "publish to %s: the ID has %d bytes, over the limit of %d", p.topic, len(m.ID), broker.MaxID)
 	case strings.IndexByte(m.ID, 0) >= 0:
-		return broker.Errorf(broker.ErrInvalid, nil, "publish %q to %s: the ID holds a NUL", m.ID, p.topic)
+		return broker.Errorf(broker.ErrInvalid, nil, "publish %q to %s: the ID contains a NUL byte", m.ID, p.topic)
 	case len(m.Copy) > broker.MaxID || strings.IndexByte(m.Copy, 0) >= 0:
-		return broker.Errorf(broker.ErrInvalid, nil, "publish %q to %s: Copy is over %d bytes or holds a NUL", m.ID, p.topic, broker.MaxID)
+		return broker.Errorf(broker.ErrInvalid, nil, "publish %q to %s: Copy is longer than %d bytes or contains a NUL byte", m.ID, p.topic, broker.MaxID)
 	case len(m.Key) > broker.MaxID || strings.IndexByte(m.Key, 0) >= 0:
-		return broker.Errorf(broker.ErrInvalid, nil, "publish %q to %s: Key is over %d bytes or holds a NUL", m.ID, p.topic, broker.MaxID)
+		return broker.Errorf(broker.ErrInvalid, nil, "publish %q to %s: Key is longer than %d bytes or contains a NUL byte", m.ID, p.topic, broker.MaxID)
 	case p.limits.Body > 0 && len(m.Body) > max(p.limits.Body, p.limits.Encoded):
-		return broker.Errorf(broker.ErrTooLarge, nil, "publish %q to %s: the body has %d bytes, over %d", m.ID, p.topic, len(m.Body), max(p.limits.Body, p.limits.Encoded))
+		return broker.Errorf(broker.ErrTooLarge, nil, "publish %q to %s: the body has %d bytes, over the limit of %d", m.ID, p.topic, len(m.Body), max(p.limits.Body, p.limits.Encoded))
 	}
 	if !m.NotBefore.IsZero() {
 		if delay := m.NotBefore.Sub(p.conn.now()); delay > p.limits.Delay {
-			return broker.Errorf(broker.ErrUnsupported, nil, "publish %q to %s: a delay of %s, and this topic allows %s; an outbox can delay a message on any broker",
+			return broker.Errorf(broker.ErrUnsupported, nil, "publish %q to %s: NotBefore requests a delay of %s, but this topic allows %s; an outbox can delay a message on any broker",
 				m.ID, p.topic, delay.Round(time.Millisecond), p.limits.Delay)
 		}
 	}
@@ -191,7 +191,7 @@ func (p *publisher) check(m *broker.Message) error {
 		}
 	}
 	if p.limits.Headers > 0 && size > p.limits.Headers {
-		return broker.Errorf(broker.ErrTooLarge, nil, "publish %q to %s: the headers have %d bytes, over %d", m.ID, p.topic, size, p.limits.Headers)
+		return broker.Errorf(broker.ErrTooLarge, nil, "publish %q to %s: the headers have %d bytes, over the limit of %d", m.ID, p.topic, size, p.limits.Headers)
 	}
 	return nil
 }

@@ -26,18 +26,18 @@ func TestPublishRefusesInvalidMessages(t *testing.T) {
 		kind error // nil: valid
 		says string
 	}{
-		{"no ID", broker.Message{}, broker.ErrInvalid, "publish to topic: the message has no ID; an adapter never invents one: invalid"},
-		{"a long ID", broker.Message{ID: long}, broker.ErrInvalid, "publish to topic: the ID has 1025 bytes, over 1024: invalid"},
-		{"a NUL in the ID", broker.Message{ID: "a\x00b"}, broker.ErrInvalid, `publish "a\x00b" to topic: the ID holds a NUL: invalid`},
-		{"a long copy", broker.Message{ID: "a", Copy: long}, broker.ErrInvalid, `publish "a" to topic: Copy is over 1024 bytes or holds a NUL: invalid`},
-		{"a NUL in the copy", broker.Message{ID: "a", Copy: "\x00"}, broker.ErrInvalid, `publish "a" to topic: Copy is over 1024 bytes or holds a NUL: invalid`},
-		{"a long key", broker.Message{ID: "a", Key: long}, broker.ErrInvalid, `publish "a" to topic: Key is over 1024 bytes or holds a NUL: invalid`},
-		{"a NUL in the key", broker.Message{ID: "a", Key: "k\x00"}, broker.ErrInvalid, `publish "a" to topic: Key is over 1024 bytes or holds a NUL: invalid`},
-		{"a large body", broker.Message{ID: "a", Body: make([]byte, 11)}, broker.ErrTooLarge, `publish "a" to topic: the body has 11 bytes, over 10: too large`},
+		{"no ID", broker.Message{}, broker.ErrInvalid, "publish to topic: the message has no ID; set Message.ID: invalid"},
+		{"a long ID", broker.Message{ID: long}, broker.ErrInvalid, "publish to topic: the ID has 1025 bytes, over the limit of 1024: invalid"},
+		{"a NUL in the ID", broker.Message{ID: "a\x00b"}, broker.ErrInvalid, `publish "a\x00b" to topic: the ID contains a NUL byte: invalid`},
+		{"a long copy", broker.Message{ID: "a", Copy: long}, broker.ErrInvalid, `publish "a" to topic: Copy is longer than 1024 bytes or contains a NUL byte: invalid`},
+		{"a NUL in the copy", broker.Message{ID: "a", Copy: "\x00"}, broker.ErrInvalid, `publish "a" to topic: Copy is longer than 1024 bytes or contains a NUL byte: invalid`},
+		{"a long key", broker.Message{ID: "a", Key: long}, broker.ErrInvalid, `publish "a" to topic: Key is longer than 1024 bytes or contains a NUL byte: invalid`},
+		{"a NUL in the key", broker.Message{ID: "a", Key: "k\x00"}, broker.ErrInvalid, `publish "a" to topic: Key is longer than 1024 bytes or contains a NUL byte: invalid`},
+		{"a large body", broker.Message{ID: "a", Body: make([]byte, 11)}, broker.ErrTooLarge, `publish "a" to topic: the body has 11 bytes, over the limit of 10: too large`},
 		{"a header without a name", broker.Message{ID: "a", Headers: headers("ok", "", "", "v")}, broker.ErrInvalid, `publish "a" to topic: header 1 has no name: invalid`},
 		{"a reserved header", broker.Message{ID: "a", Headers: headers("OnceLine-Id", "")}, broker.ErrInvalid, `publish "a" to topic: header "OnceLine-Id" is reserved: invalid`},
 		{"the bare prefix", broker.Message{ID: "a", Headers: headers("onceline-", "")}, broker.ErrInvalid, `publish "a" to topic: header "onceline-" is reserved: invalid`},
-		{"large headers", broker.Message{ID: "a", Headers: headers("abc", "defg", "h", "ijklm")}, broker.ErrTooLarge, `publish "a" to topic: the headers have 13 bytes, over 12: too large`},
+		{"large headers", broker.Message{ID: "a", Headers: headers("abc", "defg", "h", "ijklm")}, broker.ErrTooLarge, `publish "a" to topic: the headers have 13 bytes, over the limit of 12: too large`},
 
 		{"the longest of all", broker.Message{ID: long[1:], Copy: long[1:], Key: long[1:], Body: make([]byte, 10), Headers: headers("abc", "defghijkl")}, nil, ""},
 		{"look-alikes of reserved headers", broker.Message{ID: "b", Headers: headers("onceline", "x", "o", "")}, nil, ""},

@@ -35,7 +35,7 @@ type receiver struct {
 
 func (r *receiver) Receive(ctx context.Context, max int) ([]broker.Delivery, error) {
 	if max < 0 || max == 0 && !r.streaming.Load() {
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "receive from %s: max %d", r.name, max)
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "receive from %s: max is %d, want at least 1", r.name, max)
 	}
 	if attach, ok := ctx.Value(link.AttachKey{}).(func() int); ok {
 		max = min(max, attach())
@@ -209,7 +209,7 @@ func (r *receiver) observe(ctx context.Context, ops []Op) {
 			continue
 		}
 		if l := r.limits(); l.DropsAtLimit && l.MaxDeliveries > 0 && s.Delivery.Attempt.Number >= l.MaxDeliveries {
-			r.monitor.ReportWarning(broker.Errorf(broker.ErrDropped, nil, "nack %q on %s: delivery %d of %d, and the broker has no dead-letter destination for it",
+			r.monitor.ReportWarning(broker.Errorf(broker.ErrDropped, nil, "nack %q on %s: this was delivery %d of at most %d, and the broker has no dead-letter destination for the message",
 				s.Delivery.ID, r.name, s.Delivery.Attempt.Number, l.MaxDeliveries))
 		}
 	}
@@ -226,14 +226,14 @@ var closedContext = func() context.Context {
 
 func (r *receiver) leaseOf(s *broker.Settlement) (*lease, error) {
 	if s.Delivery == nil {
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "settle on %s: no delivery", r.name)
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "settle on %s: Settlement.Delivery is nil", r.name)
 	}
 	l, ok := s.Delivery.Handle.(*lease)
 	if !ok || l.receiver != r {
 		return nil, broker.Errorf(broker.ErrInvalid, nil, "settle %q on %s: the delivery comes from another receiver", s.Delivery.ID, r.name)
 	}
 	if s.Action > broker.DeadLetter {
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "settle %q on %s: %s", s.Delivery.ID, r.name, s.Action)
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "settle %q on %s: unknown action %s", s.Delivery.ID, r.name, s.Action)
 	}
 	if s.Delay < 0 || s.Delay > broker.MaxDelay {
 		return nil, broker.Errorf(broker.ErrInvalid, nil, "settle %q on %s: delay %s, must be 0 to %s", s.Delivery.ID, r.name, s.Delay, broker.MaxDelay)

@@ -82,7 +82,7 @@ func (s sharing) PublishMerged(ctx context.Context, msgs []broker.Message, recei
 		if receipts[i].Verdict == broker.Unknown && receipts[i].Err == nil {
 			// From Publish, a zero receipt means Unknown. From PublishMerged, it would mean
 			// that the message is to be sent again, so add an error.
-			receipts[i].Err = broker.Errorf(broker.ErrUnknownOutcome, nil, "publish %q: no reason given", msgs[i].ID)
+			receipts[i].Err = broker.Errorf(broker.ErrUnknownOutcome, nil, "publish %q: the adapter gave no reason", msgs[i].ID)
 		}
 	}
 }

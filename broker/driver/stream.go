@@ -244,7 +244,7 @@ func (p *puller) pull(g *pullGroup, size, expected int) {
 	default:
 	}
 	if len(excess) > 0 {
-		p.r.monitor.ReportWarning(broker.Errorf(broker.ErrBusy, nil, "receive from %s: nacked %d prefetched messages, because the bodies before them exceeded %d MiB",
+		p.r.monitor.ReportWarning(broker.Errorf(broker.ErrBusy, nil, "receive from %s: nacked %d prefetched messages, because the prefetch buffer exceeded %d MiB",
 			p.r.name, len(excess), maxSurplusBytes>>20))
 		p.r.nackUnseen(context.WithoutCancel(p.ctx), excess)
 	}

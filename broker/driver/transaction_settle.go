@@ -14,7 +14,7 @@ func (x *transaction) Settle(ctx context.Context, s []broker.Settlement) error {
 		return nil
 	}
 	if !x.transactor.gate.enter() {
-		return x.refuseAll(s, broker.Errorf(broker.ErrClosed, nil, "settle in transaction of %s", x.transactor.id))
+		return x.refuseAll(s, broker.Errorf(broker.ErrClosed, nil, "settle in transaction of %s: a NATS transaction can't contain settles", x.transactor.id))
 	}
 	defer x.transactor.gate.leave()
 	x.addMu.RLock()
@@ -23,7 +23,7 @@ func (x *transaction) Settle(ctx context.Context, s []broker.Settlement) error {
 		return x.refuseAll(s, err)
 	}
 	if ctx.Err() != nil {
-		return x.refuseAll(s, broker.Errorf(broker.ErrUnavailable, context.Cause(ctx), "settle in transaction of %s", x.transactor.id))
+		return x.refuseAll(s, broker.Errorf(broker.ErrUnavailable, context.Cause(ctx), "settle in transaction of %s: a NATS transaction can't contain settles", x.transactor.id))
 	}
 	for at := 0; at < len(s); {
 		at = x.settleOneReceiver(ctx, s, at)
@@ -118,7 +118,7 @@ func (x *transaction) alreadySettled(l *lease, s *broker.Settlement) bool {
 		s.Outcome = broker.Outcome{State: broker.Pending}
 	default:
 		s.Outcome = broker.Outcome{State: was.known, Err: broker.Errorf(broker.ErrConflict, nil,
-			"%s %q in transaction of %s: already settled by %s", s.Action, s.Delivery.ID, x.transactor.id, was.action)}
+			"%s %q in transaction of %s: the delivery is already settled by %s", s.Action, s.Delivery.ID, x.transactor.id, was.action)}
 	}
 	return true
 }
@@ -131,7 +131,7 @@ func (x *transaction) containsLease(l *lease) bool {
 
 func (x *transaction) leaseOf(s *broker.Settlement) (*lease, error) {
 	if s.Delivery == nil {
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "settle in transaction of %s: no delivery", x.transactor.id)
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "settle in transaction of %s: Settlement.Delivery is nil", x.transactor.id)
 	}
 	l, ok := unwrapLease(s.Delivery)
 	if !ok || own(l.receiver.conn.driver) != own(x.transactor.conn.driver) {

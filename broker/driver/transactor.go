@@ -49,7 +49,7 @@ func (c *conn) RecoverTransaction(ctx context.Context, token []byte, commit bool
 		return fail(broker.Errorf(broker.ErrUnsupported, nil, "recover transaction: %s", c.noTransactionsReason()))
 	}
 	if len(token) == 0 {
-		return fail(broker.Errorf(broker.ErrInvalid, nil, "recover transaction: empty token"))
+		return fail(broker.Errorf(broker.ErrInvalid, nil, "recover transaction: the token is empty"))
 	}
 	o := withError(a.RecoverTransaction(ctx, token, commit), "recover transaction")
 	return o, o.Err
@@ -140,7 +140,7 @@ func (t *transactor) lastTransaction() *transaction {
 // publisher returns the publisher for topic, and opens it on first use.
 func (t *transactor) publisher(ctx context.Context, topic string) (*publisher, error) {
 	if topic == "" {
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "publish in transaction of %s: empty topic", t.id)
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "publish in transaction of %s: the topic is empty", t.id)
 	}
 	t.publishersMu.Lock()
 	defer t.publishersMu.Unlock()

@@ -119,7 +119,7 @@ func (p *backlogPoller) query(ctx context.Context, c broker.Conn) error {
 
 	b, err := broker.BacklogOf(ctx, c, p.entity)
 	if err == nil && !b.Waiting.Known() && !b.InFlight.Known() && !b.OldestAge.Known() {
-		err = broker.Errorf(broker.ErrUnsupported, nil, "backlog of %s: the broker reports no figure", p.t.entitySource(p.entity).name)
+		err = broker.Errorf(broker.ErrUnsupported, nil, "backlog of %s: the broker doesn't report it", p.t.entitySource(p.entity).name)
 	}
 	if err = cmp.Or(err, ctx.Err()); err != nil { // discard a result that arrives after the deadline, because it may be outdated
 		p.last.Store(&backlogResult{})

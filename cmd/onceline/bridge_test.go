@@ -153,7 +153,7 @@ func TestBridgeCopies(t *testing.T) {
 		begins, contains string
 	}{
 		{nil, report.ExitUsage, warning, "of a message: use --inbox to prevent them, or pass --copies"},
-		{[]string{"--copies", "--check"}, 0, warning, "An inbox of the bridge's own (--inbox) makes it exactly once"},
+		{[]string{"--copies", "--check"}, 0, warning, "Giving the bridge its own inbox (--inbox) makes it exactly once"},
 		{append(inbox, "--no-transactions"), report.ExitUsage, warning, "of a message: pass --copies"},
 		{append(inbox, "--check"), 0, "nats to kafka: exactly once. ", "must read committed messages only"},
 	} {

@@ -126,7 +126,7 @@ func (s *subscription) pause(attempt int, err error) bool {
 	if hook := s.options.Consume.ErrorHook; hook != nil {
 		hook(err)
 	} else {
-		slog.Warn("gocloud subscription", "error", err)
+		slog.Warn("gocloud: error in a subscription", "error", err)
 	}
 	select {
 	case <-time.After(s.options.Consume.Backoff.Pause(attempt, s.options.Consume.Rand)):

@@ -39,7 +39,7 @@ func main() {
 
 func run(write bool, only string, claims []string, parallel int) error {
 	if only == "" && len(claims) > 0 || only != "" && write {
-		return errors.New("-claims needs -only, and -write can't be combined with it")
+		return errors.New("-claims needs -only, and -write can't be combined with -only")
 	}
 	results := make([]library.Results, len(subjects))
 	var group errgroup.Group

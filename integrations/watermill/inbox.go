@@ -44,7 +44,7 @@ func Inbox[T any](inbox *dedup.Inbox[T], options ...dedup.HandlerOption) message
 			owner.CompareAndSwap(nil, &name)
 			var err error
 			if first := *owner.Load(); first != name {
-				err = broker.Errorf(broker.ErrInvalid, nil, "inbox %s serves handler %q; give handler %q an inbox with another name", inbox.Consumer(), first, name)
+				err = broker.Errorf(broker.ErrInvalid, nil, "inbox %s is already used by handler %q; give handler %q an inbox with another name", inbox.Consumer(), first, name)
 			} else {
 				err = handle(context.WithValue(ctx, messageKey{}, msg), deliveryOf(msg, r))
 			}
@@ -93,7 +93,7 @@ func runInTransaction(ctx context.Context, next message.HandlerFunc) error {
 	case !inner.Ack():
 		return errNacked
 	case len(produced) > 0:
-		return broker.Errorf(broker.ErrInvalid, nil, "a handler under an inbox returned messages, which could be lost; add them to a dedup.Outbox in its transaction")
+		return broker.Errorf(broker.ErrInvalid, nil, "a handler with the Inbox middleware returned messages, which could be lost; add them to a dedup.Outbox in its transaction")
 	}
 	return nil
 }

@@ -132,7 +132,7 @@ func (s *Subscriber) report(err error) {
 	if hook := s.config.Consume.ErrorHook; hook != nil {
 		hook(err)
 	} else {
-		slog.Error("watermill subscriber", "error", err)
+		slog.Error("watermill: error in a subscriber", "error", err)
 	}
 }
 

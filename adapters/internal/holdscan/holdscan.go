@@ -128,7 +128,7 @@ func (s *scan[H]) run(ctx context.Context) error {
 				return s.checkComplete()
 			}
 		case held > s.MaxHeld:
-			return s.incomplete("a scan can pass at most %d messages without removing them; redrive or delete some first", s.MaxHeld)
+			return s.incomplete("a scan can hold at most %d messages that it doesn't remove; redrive or delete some first", s.MaxHeld)
 		case time.Since(lastVisit) >= staleTime:
 			if err := s.lastRenewErr(); err != nil {
 				return s.incomplete("messages were redelivered because their leases could not be renewed: %v", err)
@@ -202,7 +202,7 @@ func (s *scan[H]) checkComplete() error {
 	case s.clockBehind > clockError:
 		return s.incomplete("recent messages were skipped, because this machine's clock is at least %s behind the broker's", s.clockBehind.Round(time.Millisecond))
 	case s.visited < s.Expected:
-		return s.incomplete("got %d of about %d messages; %s", s.visited, s.Expected, s.WhyHidden)
+		return s.incomplete("the scan saw only %d of about %d messages; %s", s.visited, s.Expected, s.WhyHidden)
 	}
 	return nil
 }

@@ -280,7 +280,7 @@ func (p *Parser) Hosts(defaultPort int) (hosts []Host, loopback bool) {
 func (p *Parser) Host(defaultPort int) (host Host, loopback bool) {
 	hosts, loopback := p.Hosts(defaultPort)
 	if len(hosts) > 1 {
-		p.Failf("want one host")
+		p.Failf("want one host, not a list")
 	}
 	return hosts[0], loopback
 }

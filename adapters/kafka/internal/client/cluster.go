@@ -54,7 +54,7 @@ func Connect(ctx context.Context, opts []kgo.Opt, log *slog.Logger) (*Cluster, e
 	c := &Cluster{Log: cmp.Or(log, slog.Default()), opts: opts, userLog: log != nil}
 	cl, err := kgo.NewClient(c.Options()...)
 	if err != nil {
-		return nil, broker.Errorf(broker.ErrInvalid, err, "kafka: options")
+		return nil, broker.Errorf(broker.ErrInvalid, err, "kafka: the client rejects its options")
 	}
 	if err := ping(ctx, cl); err != nil {
 		cl.Close()

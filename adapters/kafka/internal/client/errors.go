@@ -109,7 +109,7 @@ func Final(err error) bool {
 
 // ErrNewMember means that the partitions were assigned under an earlier member ID, so their
 // offsets must not be committed.
-var ErrNewMember = errors.New("the member has rejoined with a new ID")
+var ErrNewMember = errors.New("the consumer has rejoined its group with a new member ID")
 
 // Fenced reports whether the broker has evicted or replaced the member. Its partitions then
 // belong to another member (KAF-F-32).

@@ -162,7 +162,7 @@ func (c *Cluster) TopicConfigs(ctx context.Context, topic string) (kadm.Resource
 	}
 	if err = c.Renewable(err); Denied(err) {
 		c.WarnOnce("topic "+topic, Wrap(err,
-			"kafka: can't read the configuration of %s; using the stated MaxBody (max-body= in the URL) or Kafka's defaults", topic))
+			"kafka: can't read the configuration of %s; assuming Entity.MaxBody or the URL's max-body if set, and otherwise Kafka's defaults", topic))
 	}
 	return configs, err
 }

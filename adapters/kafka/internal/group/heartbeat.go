@@ -192,5 +192,5 @@ func (r *Receiver) queryMembership(ctx context.Context, member string, generatio
 // membership could not be confirmed.
 func (r *Receiver) unconfirmedMemberOutcome(s *broker.Settlement, why error) broker.Outcome {
 	return broker.Outcome{Err: client.Wrap(r.cluster.Renewable(why),
-		"%s %q on %s: the member missed its heartbeats, and its membership can't be confirmed", s.Action, s.Delivery.ID, r.name)}
+		"%s %q on %s: the consumer missed its heartbeats, and can't confirm that it is still in its group", s.Action, s.Delivery.ID, r.name)}
 }

@@ -132,7 +132,7 @@ func (r *Receiver) watchStalls() {
 		var unplaced []*partition
 		for id, p := range r.parts {
 			if leader, ok := t.Leaders[id]; ok && leader < 0 {
-				err = broker.Errorf(broker.ErrUnavailable, kerr.LeaderNotAvailable, "partition %d", id)
+				err = broker.Errorf(broker.ErrUnavailable, kerr.LeaderNotAvailable, "partition %d has no leader", id)
 			}
 			if due {
 				err = cmp.Or(err, p.checkPausedLocked())

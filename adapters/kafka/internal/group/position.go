@@ -45,7 +45,7 @@ func (r *Receiver) startAtEnd(ctx context.Context) (map[int32]kgo.EpochOffset, e
 		return nil, nil
 	}
 	if err = cmp.Or(client.IgnoreMissing(err), listErr, listed.Error()); err != nil {
-		return nil, client.Wrap(err, "open receiver %s/%s: find the end of the topic", topic, group)
+		return nil, client.Wrap(err, "open receiver %s/%s: look up the topic's end offsets", topic, group)
 	}
 	ends := map[int32]kgo.EpochOffset{}
 	var starts kadm.Offsets

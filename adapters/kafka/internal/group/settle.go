@@ -84,7 +84,7 @@ func (r *Receiver) outcomeLocked(s *broker.Settlement, e *entry, err error) brok
 	case e.Settled() && e.Offset < p.committed:
 		return broker.Outcome{State: broker.Confirmed}
 	case p.Ended():
-		return client.LeaseLost(s, "its partition was revoked before a commit covered it")
+		return client.LeaseLost(s, "its partition was revoked before its offset was committed")
 	case err != nil && e.Offset < p.Watermark().Offset:
 		err = client.Wrap(err, "commit")
 		return broker.Outcome{Err: broker.Errorf(broker.ErrUnknownOutcome, err, "%s %q on %s", s.Action, s.Delivery.ID, r.name)}
@@ -123,4 +123,4 @@ func (r *Receiver) DeadLetterOf(op *driver.Op) record.DeadLetter {
 
 // redelivered is the reason given if a delivery is settled after its message
 // was nacked or redelivered.
-const redelivered = "the message was nacked or redelivered since"
+const redelivered = "the message has been nacked or redelivered since this delivery"

@@ -57,7 +57,7 @@ func (in *Inputs) Add(op *driver.Op) broker.Outcome {
 	case e.Record.part.Ended():
 		return client.LeaseLost(s, "its partition was revoked")
 	case e.Settled() || e.Record.txn != nil:
-		return broker.Outcome{Err: broker.Errorf(broker.ErrConflict, nil, "%s %q: already settled", s.Action, s.Delivery.ID)}
+		return broker.Outcome{Err: broker.Errorf(broker.ErrConflict, nil, "%s %q: the delivery is already settled", s.Action, s.Delivery.ID)}
 	}
 	e.Record.txn = in
 	in.entries = append(in.entries, e)
@@ -90,7 +90,7 @@ func (in *Inputs) commitOffsetsLocked() (map[*partition]offsets.Mark, error) {
 		at, covered := p.WatermarkIf(func(e *entry) bool { return e.Record.txn == in })
 		if covered < n {
 			return nil, broker.Errorf(broker.ErrInvalid, nil,
-				"commit on %s: an earlier message in partition %d of %s isn't settled, and Kafka commits offsets, not messages; settle it too, or abort", in.id, p.id, in.r.name)
+				"commit on %s: an earlier message in partition %d of %s isn't settled, and the committed offset would cover it; settle it too, or abort", in.id, p.id, in.r.name)
 		}
 		marks[p] = at
 	}
@@ -189,7 +189,7 @@ func (in *Inputs) CommitAlone(ctx context.Context) broker.Outcome {
 		case p.Ended():
 			o = broker.Outcome{State: broker.LeaseLost, Err: in.revokedError(p, err)}
 		default:
-			o = broker.Outcome{Err: broker.Errorf(broker.ErrUnknownOutcome, err, "commit on %s: the offsets of %s", in.id, r.name)}
+			o = broker.Outcome{Err: broker.Errorf(broker.ErrUnknownOutcome, err, "commit on %s: can't confirm that the offsets of %s were committed", in.id, r.name)}
 		}
 	}
 	return o

@@ -117,7 +117,7 @@ func (r *remover) advance(ctx context.Context, p *removal, kept []*kgo.Record, t
 			removing, r.sub.Name(), p.partition)
 	}
 	if err := r.appendCopies(ctx, kept); err != nil {
-		return client.Wrap(err, "%s %s: append the kept messages again", removing, r.sub.Name())
+		return client.Wrap(err, "%s %s: republish the messages that are to stay", removing, r.sub.Name())
 	}
 	if err := r.setOffsets(ctx, map[int32]int64{p.partition: to}, removing); err != nil {
 		return err

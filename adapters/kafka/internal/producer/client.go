@@ -52,7 +52,7 @@ func (pool *Pool) NewClient(own ...kgo.Opt) (*Client, error) {
 	cl, err := kgo.NewClient(append(opts, own...)...)
 	if err != nil {
 		stop()
-		return nil, broker.Errorf(broker.ErrInvalid, err, "kafka: producer")
+		return nil, broker.Errorf(broker.ErrInvalid, err, "kafka: create a producer")
 	}
 	p.Client, p.size = cl, defaultBuffer
 	if n, ok := cl.OptValue(kgo.MaxBufferedRecords).(int64); ok && n > 0 {
@@ -100,7 +100,7 @@ func (s *clientSlot) get() (*Client, error) {
 	old := s.current
 	switch {
 	case s.closed:
-		return nil, broker.Errorf(broker.ErrClosed, nil, "kafka: producer")
+		return nil, broker.Errorf(broker.ErrClosed, nil, "kafka: create a producer")
 	case old != nil && !old.dead.Load():
 		return old, nil
 	}

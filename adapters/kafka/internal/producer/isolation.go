@@ -44,7 +44,7 @@ func (p *Publisher) resendRefusedBatch(ctx context.Context, msgs, names []broker
 		case !batchRefused(r.Err):
 		case overtaken[key] && int64(record.Size(&msgs[i])) <= p.rules.batchMax:
 			receipts[i].Err = broker.Errorf(broker.ErrUnavailable, nil,
-				"publish to %s: its batch was refused, and a later message of its key has overtaken it", p.topic)
+				"publish to %s: its batch was refused, and resending it would break the order, because a later message of its key may be stored", p.topic)
 		default:
 			suspects = append(suspects, i)
 		}

@@ -135,7 +135,7 @@ func (j *joins) close() {
 // awaitJoined waits for the result of a joined slot.
 func (p *Publisher) awaitJoined(ctx context.Context, s *slot, r *broker.Receipt) {
 	if why := p.wait(ctx, s.ready); why != nil {
-		r.Err = broker.Errorf(broker.ErrUnknownOutcome, why, "publish to %s: an earlier attempt is still in flight", p.topic)
+		r.Err = broker.Errorf(broker.ErrUnknownOutcome, why, "publish to %s: an earlier attempt with this ID is still in flight", p.topic)
 		return
 	}
 	*r = s.receipt()

@@ -16,7 +16,7 @@ type ackRange struct {
 	kind        int8
 }
 
-var errNoSession = errors.New("the share session is lost")
+var errNoSession = errors.New("the share session with the broker was lost")
 
 // rangesOf joins sorted acks into ranges.
 func rangesOf(acks []*ack) []ackRange {

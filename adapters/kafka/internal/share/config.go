@@ -57,12 +57,12 @@ func Ensure(ctx context.Context, c *client.Cluster, group string, e broker.Entit
 			return err
 		case key == cfgCount: // before 4.3 only the broker has a limit (KAF-F-40)
 			if limit, known := deliveryLimit(ctx, c, current); e.MaxDeliveries > limit && (known || !client.Denied(err)) {
-				return broker.Errorf(broker.ErrUnsupported, err, "ensure group %s: MaxDeliveries is %d, and the broker drops a message after %d deliveries", group, e.MaxDeliveries, limit)
+				return broker.Errorf(broker.ErrUnsupported, err, "ensure group %s: MaxDeliveries is %d, but the broker drops a message after %d deliveries", group, e.MaxDeliveries, limit)
 			}
 		case !client.Denied(err):
 			return err
 		case key == cfgLock && current[key] != "":
-			return broker.Errorf(broker.ErrConflict, err, "ensure group %s: %s is %s, and the entity requests %s", group, key, current[key], want[key])
+			return broker.Errorf(broker.ErrConflict, err, "ensure group %s: %s is %s, but the entity requests %s", group, key, current[key], want[key])
 		default:
 			denied = append(denied, key+"="+want[key])
 		}

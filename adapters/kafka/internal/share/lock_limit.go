@@ -59,7 +59,7 @@ func (r *Receiver) checkLockLimit(partition int32, offset int64) error {
 	if limit = cmp.Or(limit, defaultLocks); end.Offset <= offset+limit {
 		return nil
 	}
-	return broker.Errorf(broker.ErrBusy, nil, "receive from %s: partition %d is stopped until offset %d is settled, because the broker delivers at most %d records from the oldest unsettled one (%s)",
+	return broker.Errorf(broker.ErrBusy, nil, "receive from %s: partition %d is stopped until offset %d is settled, because the broker delivers at most %d records beyond the oldest unsettled one (%s)",
 		r.name, partition, offset, limit, cfgLocksAll)
 }
 

@@ -251,7 +251,7 @@ func (r *Receiver) refreshLeaders() {
 	r.leaders = t.Leaders
 	for p := range r.assigned {
 		if leader, ok := t.Leaders[p]; ok && leader < 0 {
-			r.cluster.Report(&r.Monitor, broker.Errorf(broker.ErrUnavailable, kerr.LeaderNotAvailable, "receive from %s: partition %d", r.name, p))
+			r.cluster.Report(&r.Monitor, broker.Errorf(broker.ErrUnavailable, kerr.LeaderNotAvailable, "receive from %s: partition %d has no leader", r.name, p))
 		}
 	}
 }

@@ -93,7 +93,7 @@ func (r *Receiver) classifyLocked(op *driver.Op) (kind int8, goes bool) {
 	case a.life.epoch.Ended():
 		s.Outcome = client.LeaseLost(s, "its share session has ended")
 	case s.Action == broker.Extend && !r.renews:
-		s.Outcome.Err = broker.Errorf(broker.ErrUnsupported, nil, "extend on %s: the broker is older than 4.2 (KIP-1222)", r.name)
+		s.Outcome.Err = broker.Errorf(broker.ErrUnsupported, nil, "extend on %s: extending a lease needs Kafka 4.2 or later (KIP-1222)", r.name)
 		op.Untouched = true
 	case s.Action == broker.Extend:
 		return ackRenew, true
@@ -101,7 +101,7 @@ func (r *Receiver) classifyLocked(op *driver.Op) (kind int8, goes bool) {
 		s.Action == broker.Nack && r.sub.MaxDeliveries > 0 && a.attempts() >= r.sub.MaxDeliveries:
 		return ackReject, false
 	case s.Action == broker.Nack && s.Delay > 0:
-		s.Outcome.Err = broker.Errorf(broker.ErrUnsupported, nil, "nack with a delay on %s: a share group redelivers at once", r.name)
+		s.Outcome.Err = broker.Errorf(broker.ErrUnsupported, nil, "nack with a delay on %s: a share group can't delay a redelivery; nack without a delay, or use broker.Consume", r.name)
 		op.Untouched = true
 	case s.Action == broker.Nack && r.nearLimit(a) && r.renews:
 		return ackRenew, true

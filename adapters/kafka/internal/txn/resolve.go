@@ -89,7 +89,7 @@ func isTransient(err error) bool {
 // and no error.
 func readMarker(ctx context.Context, c *client.Cluster, p txnRef, wait bool) (ending, error) {
 	if p.Topic == "" {
-		return undecided, errors.New("the transaction has no record from which to read its outcome")
+		return undecided, errors.New("the transaction published no record, so its outcome can't be read from the log")
 	}
 	partition, err := strconv.ParseInt(p.Partition, 10, 32)
 	if err != nil {
@@ -121,7 +121,7 @@ func readMarker(ctx context.Context, c *client.Cluster, p txnRef, wait bool) (en
 			case done != undecided || err != nil:
 				return done, err
 			case stable > p.Offset:
-				return undecided, errors.New("the log has no marker for the transaction")
+				return undecided, errors.New("the log has no commit or abort marker for the transaction")
 			case !wait:
 				return undecided, nil
 			}

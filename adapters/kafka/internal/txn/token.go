@@ -44,13 +44,13 @@ func (p txnRef) token(ctx context.Context, c *client.Cluster) ([]byte, error) {
 
 func parseToken(token []byte) (p txnRef, err error) {
 	if len(token) < len(tokenKind) || string(token[:len(tokenKind)]) != tokenKind {
-		return p, broker.Errorf(broker.ErrInvalid, nil, "recover transaction: not a token of this adapter")
+		return p, broker.Errorf(broker.ErrInvalid, nil, "recover transaction: the token was not created by the Kafka adapter")
 	}
 	if err := json.Unmarshal(token[len(tokenKind):], &p); err != nil {
 		return p, broker.Errorf(broker.ErrInvalid, err, "recover transaction: malformed token")
 	}
 	if p.ID == "" || !p.Empty && (p.Topic == "" || p.Producer < 0 || p.Epoch < 0 || p.Offset < 0) {
-		return p, broker.Errorf(broker.ErrInvalid, nil, "recover transaction: the token lacks fields")
+		return p, broker.Errorf(broker.ErrInvalid, nil, "recover transaction: the token is incomplete")
 	}
 	return p, nil
 }
@@ -66,22 +66,22 @@ func Recover(ctx context.Context, c *client.Cluster, token []byte, commit bool) 
 	case err != nil:
 		return broker.Outcome{Err: broker.Errorf(broker.ErrUnknownOutcome, err, "recover transaction of %s", p.ID)}
 	case p.Cluster != m.Cluster:
-		return broker.Outcome{Err: broker.Errorf(broker.ErrInvalid, nil, "recover transaction of %s: it belongs to cluster %s, and this is %s", p.ID, p.Cluster, m.Cluster)}
+		return broker.Outcome{Err: broker.Errorf(broker.ErrInvalid, nil, "recover transaction of %s: the transaction belongs to cluster %s, but this connection is to %s", p.ID, p.Cluster, m.Cluster)}
 	case p.Empty:
 		return broker.Outcome{State: broker.Confirmed}
 	}
 	done, err := recoverTransaction(ctx, c, p, commit)
 	switch {
 	case done == undecided && client.Denied(err):
-		return broker.Outcome{Err: broker.Errorf(broker.ErrUnknownOutcome, broker.Errorf(broker.ErrUnauthorized, err, "it needs READ on topic %s and WRITE on the ID", p.Topic), "recover transaction of %s", p.ID)}
+		return broker.Outcome{Err: broker.Errorf(broker.ErrUnknownOutcome, broker.Errorf(broker.ErrUnauthorized, err, "recovery needs READ on topic %s and WRITE on the transactional ID", p.Topic), "recover transaction of %s", p.ID)}
 	case done == undecided:
 		return broker.Outcome{Err: broker.Errorf(broker.ErrUnknownOutcome, err, "recover transaction of %s", p.ID)}
 	case (done == doneCommit) == commit:
 		return broker.Outcome{State: broker.Confirmed}
 	case commit:
-		return broker.Outcome{State: broker.LeaseLost, Err: broker.Errorf(broker.ErrAborted, err, "recover transaction of %s: the broker aborted it: it exceeded its timeout, or the ID was opened again", p.ID)}
+		return broker.Outcome{State: broker.LeaseLost, Err: broker.Errorf(broker.ErrAborted, err, "recover transaction of %s: the broker aborted the transaction, because it exceeded its timeout or another producer opened its ID", p.ID)}
 	}
-	return broker.Outcome{State: broker.LeaseLost, Err: broker.Errorf(broker.ErrConflict, err, "recover transaction of %s: it is committed", p.ID)}
+	return broker.Outcome{State: broker.LeaseLost, Err: broker.Errorf(broker.ErrConflict, err, "recover transaction of %s: can't abort, because the transaction is already committed", p.ID)}
 }
 
 // recoverTransaction commits or aborts a prepared transaction. It first looks

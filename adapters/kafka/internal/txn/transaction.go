@@ -141,7 +141,7 @@ func (x *transaction) Resolve(ctx context.Context) broker.Outcome {
 // errRenewed replaces a fencing error that the client may have caused itself. After a commit
 // without a response, franz-go requests a new epoch. The response to that request shows
 // whether the ID has another holder, and abortOpen checks it.
-var errRenewed = errors.New("the client has requested a new epoch")
+var errRenewed = errors.New("the client has requested a new producer epoch after a commit without a response")
 
 func (x *transaction) resolve(ctx context.Context, first error) broker.Outcome {
 	x.mu.Lock()
@@ -189,7 +189,7 @@ func (x *transaction) finishAborted(ctx context.Context, err error) broker.Outco
 			kind, err = broker.ErrFenced, cerr
 		}
 	case cerr != nil:
-		x.t.cluster.Log.Warn("kafka: can't abort a transaction; the next Begin or its timeout will", "transactor", x.t.id, "err", cerr)
+		x.t.cluster.Log.Warn("kafka: can't abort a transaction; the next Begin or the transaction's timeout will abort it", "transactor", x.t.id, "err", cerr)
 	}
 	return broker.Outcome{State: broker.LeaseLost, Err: broker.Errorf(kind, err, "commit on %s", x.t.id)}
 }

@@ -71,7 +71,7 @@ func Open(ctx context.Context, c *client.Cluster, producers *producer.Pool, id s
 	timeout = cmp.Or(timeout, defaultTimeout)
 	limit := timeoutLimit(ctx, c)
 	if limit > 0 && timeout > limit {
-		return nil, broker.Errorf(broker.ErrUnsupported, nil, "open transactor %s: timeout %s: the broker allows %s (%s)", id, timeout, limit, cfgTxnLimit)
+		return nil, broker.Errorf(broker.ErrUnsupported, nil, "open transactor %s: the timeout of %s exceeds the broker's limit of %s (%s)", id, timeout, limit, cfgTxnLimit)
 	}
 	if timeout < time.Millisecond {
 		return nil, broker.Errorf(broker.ErrInvalid, nil, "open transactor %s: timeout %s, want at least 1ms", id, timeout)
@@ -203,7 +203,7 @@ func (t *transactor) classifyError(err error, what string) error {
 	defer t.mu.Unlock()
 	if t.fenced == nil {
 		t.fenced = broker.Errorf(broker.ErrFenced, err,
-			"transactor %s: another process opened the ID, or a transaction exceeded its timeout (%s); open it again if this process should hold it", t.id, t.scope.Timeout)
+			"transactor %s: another process opened this transactional ID, or a transaction exceeded its timeout (%s); reopen the transactor if this process should own the ID", t.id, t.scope.Timeout)
 	}
 	return t.fenced
 }

@@ -32,7 +32,7 @@ func passwordFile(user, path string) func(context.Context) (string, string, erro
 func (s *Settings) CheckCredentials() error {
 	switch {
 	case s.Rotates() && s.External:
-		return broker.Errorf(broker.ErrInvalid, nil, "rabbitmq: auth=external takes no password")
+		return broker.Errorf(broker.ErrInvalid, nil, "rabbitmq: auth=external can't be combined with a password file or a credentials function")
 	case s.Rotates() && s.exposed && s.TLS == nil:
 		return broker.Errorf(broker.ErrInvalid, nil, "rabbitmq: %s", plaintextRefusal)
 	}
@@ -87,7 +87,7 @@ func (s *Settings) Refresh(ctx context.Context, current Login, update func(passw
 			}
 		}
 		if err != nil && ctx.Err() == nil {
-			s.Logger.Warn("rabbitmq: refresh the credentials", "error", err)
+			s.Logger.Warn("rabbitmq: can't refresh the credentials", "error", err)
 		}
 	}
 }

@@ -72,7 +72,7 @@ func FromURL(u *url.URL) (Settings, error) {
 	var err error
 	port := amqpPort
 	if (p.cert == "") != (p.key == "") {
-		p.Failf("the parameters cert and key need each other")
+		p.Failf("the parameters cert and key must be set together")
 	} else if secure || p.ca != "" || p.cert != "" || p.serverName != "" {
 		port = amqpsPort
 		if p.TLS, err = p.tlsConfig(); err != nil {
@@ -115,7 +115,7 @@ func (p *parser) parseLogin(user *url.Userinfo, auth, file string) {
 	case auth == "external" && p.cert == "":
 		p.Failf("auth=external needs the parameters cert and key")
 	case auth == "external" && user != nil:
-		p.Failf("auth=external takes no user")
+		p.Failf("auth=external can't be combined with a user in the URL")
 	case auth == "external":
 		p.External = true
 	case user == nil:
@@ -180,7 +180,7 @@ func (p *parser) tlsConfig() (*tls.Config, error) {
 		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { // read for each handshake, because the files may be rotated
 			pair, err := tls.LoadX509KeyPair(cert, key)
 			if err != nil {
-				return nil, errors.New("parameters cert and key: not a pair") // the cause may quote the key
+				return nil, errors.New("parameters cert and key: the files are not a matching certificate and key") // the cause may quote the key
 			}
 			return &pair, nil
 		}

@@ -202,7 +202,7 @@ func (c *conn) checkQueue(ctx context.Context, e broker.Entity, want *declaratio
 		case !diff.known:
 			current = "different"
 		}
-		return broker.Errorf(broker.ErrConflict, nil, "the existing queue's %s is %s, and '%v' is requested", diff.setting, current, want.args[diff.setting])
+		return broker.Errorf(broker.ErrConflict, nil, "the existing queue's %s is %s, but '%v' is requested", diff.setting, current, want.args[diff.setting])
 	})
 	if c.tolerateFailedLookup(err, "queue "+e.Subscription) {
 		return nil, nil
@@ -236,10 +236,10 @@ func (c *conn) declarationOf(ctx context.Context, e broker.Entity) (*declaration
 	}
 	if e.Lease > 0 {
 		if !s.atLeast("3.12") {
-			return nil, broker.Errorf(broker.ErrUnsupported, nil, "a lease of %s: nodes before 3.12 have one timeout for all queues (RMQ-F-13)", e.Lease)
+			return nil, broker.Errorf(broker.ErrUnsupported, nil, "Lease is %s, but before RabbitMQ 3.12 a queue can't have its own consumer timeout (RMQ-F-13)", e.Lease)
 		}
 		if c.Kind == config.Classic && s.atLeast("4.3") {
-			return nil, broker.Errorf(broker.ErrUnsupported, nil, "a lease of %s: from 4.3 on, classic queues have no consumer timeout (RMQ-F-13)", e.Lease)
+			return nil, broker.Errorf(broker.ErrUnsupported, nil, "Lease is %s, but since RabbitMQ 4.3 classic queues have no consumer timeout (RMQ-F-13)", e.Lease)
 		}
 		args[argTimeout] = e.Lease.Milliseconds()
 	}
@@ -342,7 +342,7 @@ func (c *conn) Subscription(e broker.Entity) (string, error) {
 	case err != nil:
 		return "", err
 	case strings.Contains(e.Group, "/"):
-		return "", broker.Errorf(broker.ErrInvalid, nil, "group %q: the name has a slash", e.Group)
+		return "", broker.Errorf(broker.ErrInvalid, nil, "group %q: the name must not contain a slash", e.Group)
 	case to.single && e.Group == broker.DeadLetterGroup:
 		return to.key, nil
 	case to.single:

@@ -79,7 +79,7 @@ func newChannel(s *session, ch *amqp.Channel) *channel {
 		c.epoch.End()
 		c.cause = errConnectionClosed
 		if e != nil {
-			c.cause = broker.Errorf(kindOf(e), e, "rabbitmq: channel")
+			c.cause = broker.Errorf(kindOf(e), e, "rabbitmq: the channel was closed")
 		}
 		c.mu.Lock()
 		for _, t := range c.timers {

@@ -191,7 +191,7 @@ func (l *client) reconnectLoop(s *session) {
 					err = l.s.Refused(err)
 				}
 				l.setSession(nil, err)
-				l.s.Logger.Warn("rabbitmq: connect", "role", l.role, "error", err)
+				l.s.Logger.Warn("rabbitmq: can't connect", "role", l.role, "error", err)
 				l.health.ReportError(err)
 				failures++
 				if !l.backOff(failures, longPause) {

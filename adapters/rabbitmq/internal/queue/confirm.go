@@ -115,7 +115,7 @@ func (c *confirmer) watchReturns(returns <-chan amqp.Return, closes <-chan *amqp
 				if e := <-closes; e != nil && e.Code == amqp.AccessRefused {
 					c.cause = broker.Errorf(broker.ErrUnauthorized, e, "rabbitmq: publishing needs the write permission on the exchange")
 				} else if e != nil {
-					c.cause = broker.Errorf(kindOf(e), e, "rabbitmq: channel")
+					c.cause = broker.Errorf(kindOf(e), e, "rabbitmq: the channel was closed")
 				}
 				return
 			}

@@ -73,7 +73,7 @@ func (s *settleCall) deadLetter(ctx context.Context) {
 		if errors.Is(cause, broker.ErrUnauthorized) {
 			if _, ok, _ := r.ownDeadLetters(ctx); ok {
 				r.rejects.Store(true)
-				r.c.warnOnce("reject "+r.queue, broker.Errorf(broker.ErrUnauthorized, cause, "dead letters of %s are rejected to the queue's own exchange, without their reason", r.queue))
+				r.c.warnOnce("reject "+r.queue, broker.Errorf(broker.ErrUnauthorized, cause, "can't publish the dead letters of %s, so they are rejected to the queue's dead-letter exchange, without their reason", r.queue))
 				s.reject(t)
 				return
 			}
@@ -92,7 +92,7 @@ func (s *settleCall) deadLetter(ctx context.Context) {
 // message to the queue's own dead-letter exchange.
 func (s *settleCall) reject(t *transfer) {
 	if s.inTransaction {
-		s.failUncopied(t, broker.ErrUnsupported, errors.New("a transaction can't dead-letter by a reject"))
+		s.failUncopied(t, broker.ErrUnsupported, errors.New("dead-lettering by basic.reject can't be part of a transaction; set Entity.DeadLetter"))
 		return
 	}
 	s.steps = append(s.steps, step{t.op, reject})

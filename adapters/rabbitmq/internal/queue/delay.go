@@ -116,12 +116,12 @@ func (s *settleCall) handleFailedDelay(l *transfer, kind, cause error) {
 	switch {
 	case isDenied(cause):
 		s.r.holdsDelays.Store(true)
-		s.r.c.warnOnce("retry "+s.r.queue, broker.Errorf(broker.ErrUnauthorized, cause, "the receiver holds nacked messages of %s for their delay, because it may not use retry queues", s.r.queue))
+		s.r.c.warnOnce("retry "+s.r.queue, broker.Errorf(broker.ErrUnauthorized, cause, "the user may not use retry queues, so the receiver keeps nacked messages of %s unsettled until their delay ends", s.r.queue))
 	case kind == broker.ErrUnavailable, kind == broker.ErrUnknownOutcome, kind == broker.ErrUnroutable, errors.Is(cause, broker.ErrClosed):
 		s.failUncopied(l, kind, cause)
 		return
 	default:
-		s.r.ReportWarning(broker.Errorf(kind, cause, "nack %q on %s: the receiver holds it for the delay, because it can't be stored in the retry queue",
+		s.r.ReportWarning(broker.Errorf(kind, cause, "nack %q on %s: the message can't be stored in the retry queue, so the receiver keeps it unsettled until the delay ends",
 			s.ops[l.op].Settlement.Delivery.ID, s.r.queue))
 	}
 	s.nackAfterDelay(l.op, s.delivery(l.op))

@@ -131,7 +131,7 @@ func (f *flow) shedBuffer() error {
 	f.mu.Unlock()
 	if len(dropped) > 0 {
 		f.c.release(dropped)
-		f.r.ReportWarning(broker.Errorf(broker.ErrBusy, nil, "receive from %s: requeued %d prefetched messages, because the bodies before them exceeded %d MiB",
+		f.r.ReportWarning(broker.Errorf(broker.ErrBusy, nil, "receive from %s: requeued %d prefetched messages, because the prefetch buffer exceeded %d MiB",
 			f.r.queue, len(dropped), maxBufferBytes>>20))
 	}
 	wake(f.more)

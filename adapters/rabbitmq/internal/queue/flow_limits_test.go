@@ -241,7 +241,7 @@ func TestFullFixedWindowIsReported(t *testing.T) {
 		if len(errs) != 1 {
 			t.Fatalf("%d warnings, want one", len(errs))
 		}
-		if err := <-errs; !errors.Is(err, broker.ErrBusy) || !strings.Contains(err.Error(), "window=") {
+		if err := <-errs; !errors.Is(err, broker.ErrBusy) || !strings.Contains(err.Error(), "URL parameter window") {
 			t.Errorf("the warning is %v", err)
 		}
 	}, config.Window(4))

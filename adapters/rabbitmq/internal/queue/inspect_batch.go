@@ -138,7 +138,7 @@ func (c *scanCopies) fill(i int, p *amqp.Publishing) (string, string, error) {
 		}
 	}
 	if size := headerFrameSize(p); size > room { // the node would close the connection
-		return "", "", broker.Errorf(broker.ErrTooLarge, nil, "the headers take %d bytes, over %d", size, room)
+		return "", "", broker.Errorf(broker.ErrTooLarge, nil, "the headers take %d bytes, over the limit of %d", size, room)
 	}
 	return "", c.to.key, nil
 }

@@ -175,7 +175,7 @@ func (s *queueScan) run(ctx context.Context) (err error) {
 			return context.Cause(ctx)
 		}
 		if !s.copies && time.Since(s.begun) > s.c.ConsumerTimeout*7/8 {
-			s.missed = "the node's consumer timeout is about to end the scan"
+			s.missed = "the scan stopped early, because the node's consumer timeout would have closed its channel"
 			return nil
 		}
 		batch, err := s.fetch(work)

@@ -131,7 +131,7 @@ func (c *conn) probeSettings(ctx context.Context, queue string, d *declaration, 
 	return fmt.Errorf("%w: %v", errUnreadable, err)
 }
 
-var errUnreadable = errors.New("the node's refusal doesn't show the queue's settings")
+var errUnreadable = errors.New("the queue's settings can't be read from the node's error")
 
 func (c *conn) declare(ctx context.Context, queue string, d *declaration) error {
 	transient, autoDelete, args := d.transient, d.autoDelete, maps.Clone(d.args) // the call may outlast ctx
@@ -241,7 +241,7 @@ func (c *conn) Boundary(ctx context.Context, e broker.Entity) (boundary.Boundary
 	}
 	b := c.Declared(kind).At(s.version())
 	if d != nil && d.args[argSingleActive] != true {
-		const note = "The queue has no single active consumer, which Entity.Ordered declares."
+		const note = "The queue keeps no order across a nack, because it has no single active consumer. Create it with Entity.Ordered."
 		b.Entries[boundary.DeliverOrderKey] = boundary.Entry{Declared: boundary.UntilNack, Note: note}
 		b.Entries[boundary.DeliverOrderRedelivery] = boundary.Entry{Declared: boundary.Overtaken, Note: note}
 	}

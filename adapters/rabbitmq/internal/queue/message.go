@@ -93,7 +93,7 @@ func (e *encoder) set(m *broker.Message, p *amqp.Publishing) error {
 		size += e.addUser(m.Headers)
 	}
 	if size > e.room {
-		return broker.Errorf(broker.ErrTooLarge, nil, "publish %q: the headers take %d bytes encoded, over %d", m.ID, size, e.room)
+		return broker.Errorf(broker.ErrTooLarge, nil, "publish %q: the headers take %d bytes encoded, over the limit of %d", m.ID, size, e.room)
 	}
 	*p = amqp.Publishing{Headers: e.table, MessageId: field, Timestamp: m.Time, DeliveryMode: amqp.Persistent, Body: m.Body}
 	if len(m.Headers) > 0 {

@@ -102,7 +102,7 @@ func (r *receiver) fillInOrder(c *channel, in <-chan amqp.Delivery) {
 		} else if !lease.IsZero() && !c.epoch.Ended() {
 			c.epoch.End()
 			r.ReportWarning(broker.Errorf(broker.ErrLeaseLost, nil,
-				"receive from %s: a message was unsettled for %s, so the whole window is requeued; if the handlers are slow, lower ordered-window", r.queue, r.lease))
+				"receive from %s: a message was unsettled for %s, so all prefetched messages are requeued; if the handlers are slow, lower ordered-window", r.queue, r.lease))
 			_ = c.beginClose() // an error means that it is already closed
 		}
 	}

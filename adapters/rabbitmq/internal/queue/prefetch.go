@@ -95,9 +95,9 @@ func (r *receiver) watchWindow(c *channel, st *standingConsumer, prefetch int) <
 	if !stalled {
 		return recheck
 	}
-	remedy := "raise window=, or leave it out unless the queue is auto-delete"
+	remedy := "raise the URL parameter window, or remove it unless the queue is auto-delete"
 	if r.entity.Ordered {
-		remedy = "on an ordered queue, a slow, postponed or failing key fills ordered-window="
+		remedy = "on an ordered queue, one slow, postponed or failing key can fill the prefetch count that ordered-window sets"
 	}
 	r.c.consume.tasks.Go(func() {
 		if r.hasReadyMessages(c) {

@@ -56,16 +56,16 @@ func parseTopic(topic string) (destination, error) {
 		return destination{}, broker.Errorf(broker.ErrInvalid, nil, "topic %q: %s", topic, why)
 	}
 	if len(topic) > maxField {
-		return bad("over 255 bytes")
+		return bad("the name has more than 255 bytes")
 	}
 	exchange, key, keyed := strings.Cut(topic, "/")
 	switch {
 	case topic == "" || topic == "/":
-		return bad("no name")
+		return bad("the name is empty")
 	case exchange == "":
 		return destination{key: key, single: true}, nil
 	case keyed && key == "":
-		return bad("nothing after the slash")
+		return bad("a queue name or routing key must follow the slash")
 	}
 	return destination{exchange: exchange, key: key}, nil
 }
@@ -129,7 +129,7 @@ type publishCall struct {
 
 func (x *publishCall) fill(i int, p *amqp.Publishing) (string, string, error) {
 	if x.limit > 0 && len(x.msgs[i].Body) > x.limit {
-		return "", "", broker.Errorf(broker.ErrTooLarge, nil, "publish %q: the body has %d bytes, over the node's %d", x.msgs[i].ID, len(x.msgs[i].Body), x.limit)
+		return "", "", broker.Errorf(broker.ErrTooLarge, nil, "publish %q: the body has %d bytes, over the node's limit of %d", x.msgs[i].ID, len(x.msgs[i].Body), x.limit)
 	}
 	to := x.destinationOf(i)
 	return to.exchange, to.key, x.set(&x.msgs[i], p)

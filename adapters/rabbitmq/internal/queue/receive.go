@@ -71,7 +71,7 @@ func (c *conn) OpenReceiver(ctx context.Context, subscription string, o broker.R
 		return nil, broker.Errorf(broker.ErrInvalid, nil, "subscription %q: want 1 to %d bytes, without the prefix \"amq.\"", subscription, maxField-retrySuffix)
 	}
 	if o.StartFrom != nil {
-		return nil, broker.Errorf(broker.ErrUnsupported, nil, "open receiver %s: StartFrom: a queue has no positions", subscription)
+		return nil, broker.Errorf(broker.ErrUnsupported, nil, "open receiver %s: StartFrom does not apply, because a queue has no positions; remove the option, or use a stream", subscription)
 	}
 	entity := o.Entity
 	if entity.DeadLetter != "" {
@@ -217,7 +217,7 @@ func (r *receiver) checkQueueExists(ctx context.Context) error {
 		return r.c.Ensure(ctx, e)
 	}
 	if r.count > 0 {
-		return fmt.Errorf("%w (if it is an auto-delete queue, set window=: without the configure permission the adapter can't tell)", err)
+		return fmt.Errorf("%w (if the queue is auto-delete, set the URL parameter window; the adapter can't detect such a queue without the configure permission)", err)
 	}
 	return err
 }

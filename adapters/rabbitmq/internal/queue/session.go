@@ -87,7 +87,7 @@ func (s *session) watch() {
 func (s *session) recordEnd(e *amqp.Error) {
 	s.cause = errConnectionClosed
 	if e != nil {
-		s.cause = broker.Errorf(kindOf(e), e, "rabbitmq: connection")
+		s.cause = broker.Errorf(kindOf(e), e, "rabbitmq: the connection was closed")
 	}
 	s.setBlocked(false)
 }

@@ -23,16 +23,19 @@ type transactor struct {
 // OpenTransactor implements driver.Transacting.
 func (c *conn) OpenTransactor(_ context.Context, id string, o broker.TransactorOptions) (driver.Transactor, error) {
 	if o.Timeout != 0 {
-		return nil, broker.Errorf(broker.ErrUnsupported, nil, "open transactor %s: RabbitMQ's transactions have no timeout", id)
+		return nil, broker.Errorf(broker.ErrUnsupported, nil, "open transactor %s: RabbitMQ's transactions have no timeout; remove the option TransactionTimeout", id)
 	}
 	return &transactor{c: c, id: id}, nil
 }
 
 func (t *transactor) Scope() broker.Scope {
 	return broker.Scope{Publishes: true, Settles: true, Isolated: true,
-		Note: "AMQP's tx on the channel of one receiver. It is atomic for one queue: a node that crashes during a commit can apply it to some queues only (RMQ-F-300). " +
-			"A message that no queue accepts is lost at the commit, and reported as ErrUnroutable. A dead-letter copy is published before the commit, and stays after an abort. " +
-			"A commit without a response stays Unknown. The receiver's channel is closed after each transaction, which requeues its other deliveries. The transactor ID fences no other producer."}
+		Note: "An AMQP transaction on the channel of one receiver. It is atomic only for one queue: a node that " +
+			"crashes during a commit can apply it to some queues only (RMQ-F-300). A message that no queue " +
+			"accepts is lost at the commit, and reported as ErrUnroutable. A dead-letter copy is published before " +
+			"the commit, and stays after an abort. A commit without a response stays Unknown. The receiver's " +
+			"channel is closed after each transaction, which requeues its other deliveries. The transactor ID " +
+			"fences no other producer."}
 }
 
 func (t *transactor) As(target any) bool { return t.c.As(target) }
@@ -83,7 +86,7 @@ func (p *txnPublisher) addOutputLocked(x *transaction, m broker.Message) error {
 		return broker.Errorf(broker.ErrConflict, nil, "publish to %s: no transaction is open", p.topic)
 	}
 	if limit := int(p.limit.Load()); limit > 0 && len(m.Body) > limit {
-		return broker.Errorf(broker.ErrTooLarge, nil, "publish %q: the body has %d bytes, over the node's %d", m.ID, len(m.Body), limit)
+		return broker.Errorf(broker.ErrTooLarge, nil, "publish %q: the body has %d bytes, over the node's limit of %d", m.ID, len(m.Body), limit)
 	}
 	m.Body = append([]byte(nil), m.Body...)
 	e := encoder{room: int(p.frame.Load()) - frameRoom/2}
@@ -124,10 +127,10 @@ func (x *transaction) Settle(ctx context.Context, d driver.Receiver, ops []drive
 			refuse(broker.ErrUnsupported, "streams have no transactions")
 			continue
 		case x.r != nil && x.r != r:
-			refuse(broker.ErrUnsupported, "it already has deliveries of another receiver, and a transaction can't span channels")
+			refuse(broker.ErrUnsupported, "the transaction already has deliveries of another receiver, and a transaction can't span channels")
 			continue
 		case r.entity.Ordered, r.autoDelete:
-			refuse(broker.ErrUnsupported, "the channel of an ordered subscription or an auto-delete queue must stay open")
+			refuse(broker.ErrUnsupported, "a transaction closes its channel, but the channel of an ordered subscription or an auto-delete queue must stay open")
 			continue
 		}
 		h := ops[i].Token.Ref.(*inFlightDelivery)
@@ -283,7 +286,7 @@ func (x *transaction) commitOnChannel(ctx context.Context, s *session, ch *amqp.
 	case err != nil:
 		return broker.Outcome{Err: broker.Errorf(broker.ErrUnknownOutcome, err, "commit on %s", x.t.id)}
 	case lost > 0:
-		return broker.Outcome{State: broker.Confirmed, Err: broker.Errorf(broker.ErrUnroutable, errNoQueue, "commit on %s: %d of its messages were lost", x.t.id, lost)}
+		return broker.Outcome{State: broker.Confirmed, Err: broker.Errorf(broker.ErrUnroutable, errNoQueue, "commit on %s: the transaction is committed, but %d of its messages reached no queue and were lost", x.t.id, lost)}
 	}
 	return broker.Outcome{State: broker.Confirmed}
 }

@@ -27,9 +27,9 @@ func (c *conn) Ensure(ctx context.Context, e broker.Entity) error {
 	case e.Window != 0:
 		return refuse("Window is set, but a stream deduplicates by publishing ID, without a window (RMS-F-01)")
 	case e.Lease != 0:
-		return refuse("a stream has no lease")
+		return refuse("Lease is set, but a stream has no leases")
 	case e.Partitions > 1:
-		return refuse("a stream is one log; super streams are not supported")
+		return refuse("Partitions is set, but a stream has no partitions, and super streams are not supported")
 	case e.MaxBody != 0:
 		return refuse("MaxBody is set, but a stream has no size limit of its own; the broker's frame_max applies")
 	case e.MaxDeliveries > 0 && e.DeadLetter == "":
@@ -102,7 +102,7 @@ func (c *conn) Delete(ctx context.Context, e broker.Entity) error {
 // Subscription implements driver.GroupedConn. A group is a stored offset of that name.
 func (c *conn) Subscription(e broker.Entity) (string, error) {
 	if strings.Contains(e.Group, "/") {
-		return "", broker.Errorf(broker.ErrInvalid, nil, "group %q: the name has a slash", e.Group)
+		return "", broker.Errorf(broker.ErrInvalid, nil, "group %q: the name must not contain a slash", e.Group)
 	}
 	return e.Topic + "/" + e.Group, nil
 }

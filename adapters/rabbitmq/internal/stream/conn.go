@@ -50,10 +50,10 @@ func Dial(ctx context.Context, s config.Settings) (driver.Conn, error) {
 			return c, nil
 		}
 		if _, bounded := ctx.Deadline(); permanent(err) || ctx.Err() != nil || !bounded {
-			return nil, broker.Errorf(kindOf(err, broker.ErrUnavailable), err, "rabbitmq: connect")
+			return nil, broker.Errorf(kindOf(err, broker.ErrUnavailable), err, "rabbitmq: can't connect")
 		}
 		if wait.sleep(ctx) != nil {
-			return nil, broker.Errorf(broker.ErrUnavailable, err, "rabbitmq: connect")
+			return nil, broker.Errorf(broker.ErrUnavailable, err, "rabbitmq: can't connect")
 		}
 	}
 }
@@ -146,7 +146,7 @@ func (c *conn) lookUp(ctx context.Context, stream string) error {
 			return nil
 		}
 		if !errors.Is(err, codeUnavailable) || time.Since(begun) >= config.RetryTimeout || wait.sleep(ctx) != nil {
-			return broker.Errorf(kindOf(err, broker.ErrUnavailable), err, "stream %s", stream)
+			return broker.Errorf(kindOf(err, broker.ErrUnavailable), err, "look up stream %s", stream)
 		}
 	}
 }

@@ -165,8 +165,8 @@ func (c *conn) dialUntil(ctx context.Context, address, want config.Address, h fr
 		}
 		l.close(ctx)
 		if l.advertises(address) {
-			return nil, fmt.Errorf("%s is another node", address)
+			return nil, fmt.Errorf("the address %s belongs to a node other than the stream's leader", address)
 		}
 	}
-	return nil, fmt.Errorf("%s reached a node other than the leader %d times", address, leaderDials)
+	return nil, fmt.Errorf("the address %s led to a node other than the stream's leader in %d attempts", address, leaderDials)
 }

@@ -80,7 +80,7 @@ func (l *link) tune(heartbeat time.Duration) error {
 	c := cursor{b: body}
 	frameMax, beat := c.u32(), c.u32()
 	if key != cmdTune || c.bad {
-		return fmt.Errorf("tune: %w", errFrame)
+		return fmt.Errorf("negotiate the connection's settings: %w", errFrame)
 	}
 	if own := uint32(heartbeat / time.Second); own > 0 && (beat == 0 || own < beat) {
 		beat = own

@@ -176,13 +176,13 @@ func (k *offsetLock) store(ctx context.Context, next uint64) error {
 	frame := putFrame(nil, cmdStoreOffset, func(b []byte) []byte { return put64(k.r.putName(b), next-1) })
 	got, err := k.r.storedOffset(ctx, k.link, frame)
 	if err != nil {
-		return fmt.Errorf("the offset may not be stored: %w", err)
+		return fmt.Errorf("the new offset may not have been stored: %w", err)
 	}
 	if got != next {
-		return broker.Errorf(broker.ErrConflict, errOffsetNotStored, "stored offset %d, and the broker has %d", int64(next)-1, int64(got)-1)
+		return broker.Errorf(broker.ErrConflict, errOffsetNotStored, "tried to store offset %d, but the broker has %d", int64(next)-1, int64(got)-1)
 	}
 	k.next = next
 	return nil
 }
 
-var errOffsetNotStored = errors.New("another receiver stores under its name, or the user lacks the write permission on the stream, which older releases require (RMS-F-20)")
+var errOffsetNotStored = errors.New("another receiver stores offsets under the same name, or the user lacks the write permission on the stream, which older releases require (RMS-F-20)")

@@ -41,7 +41,7 @@ func (r *logReader) handleFrame(_ *link, key uint16, body []byte) error {
 		select {
 		case r.chunks <- c:
 		default:
-			return fmt.Errorf("%w: more chunks than credit", errFrame)
+			return fmt.Errorf("%w: the broker sent more chunks than were requested", errFrame)
 		}
 	case cmdCredit | cmdResponse, cmdMetadataUpdate: // the subscription has ended
 		return responseCode(c.u16())

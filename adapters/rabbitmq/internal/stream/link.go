@@ -260,7 +260,7 @@ func (l *link) endIfSilentLocked() bool {
 	return true
 }
 
-var errSilent = errors.New("this process has been silent for two heartbeats")
+var errSilent = errors.New("this process sent nothing for two heartbeats, so the broker may have closed the connection")
 
 // cause returns the cause of the link's end.
 func (l *link) cause() error {

@@ -269,7 +269,7 @@ func TestStreamReceiverLooksForTheLeader(t *testing.T) {
 	}{
 		{"at once", 0, false, 1, ""},
 		{"behind a load balancer", 3, false, 4, ""},
-		{"never", 100, false, 1 + 2*leaderDials, "a node other than the leader"},
+		{"never", 100, false, 1 + 2*leaderDials, "a node other than the stream's leader"},
 		{"the cluster reports no leader", 0, true, 1, "reports no leader"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -168,7 +168,7 @@ func (p *publisher) encode(c *publishCall, msgs []broker.Message, receipts []bro
 			c.items[i].answered = true
 			c.left--
 			receipts[i] = broker.Receipt{Verdict: broker.Refused, Err: broker.Errorf(broker.ErrTooLarge, nil,
-				"publish %q to %s: %d bytes encoded, over the broker's frame limit of %d", msgs[i].ID, p.stream, size, p.frameMax)}
+				"publish %q to %s: the encoded message has %d bytes, over the broker's frame limit of %d", msgs[i].ID, p.stream, size, p.frameMax)}
 		}
 	}
 }

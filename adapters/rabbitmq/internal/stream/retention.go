@@ -39,8 +39,8 @@ func (r *receiver) checkStartLocked(p *turn) {
 	case from > 0:
 		r.noteRemovedLocked(offsetRange{from, r.log.first})
 	case r.log.first > 0:
-		r.removed = fmt.Errorf("receive from %s: it has no stored offset, and the stream begins at %d: "+
-			"unless the subscription is new, retention has removed messages before they were read", r.name, r.log.first)
+		r.removed = fmt.Errorf("receive from %s: the subscription has no stored offset, and the stream begins at offset %d; unless "+
+			"the subscription is new, retention has removed messages before they were read", r.name, r.log.first)
 	}
 	r.reached = max(p.start, r.log.first)
 	p.expected = r.reached
@@ -60,7 +60,7 @@ func (r *receiver) noteRemovedLocked(gone offsetRange) {
 // fails if StartFrom is beyond the end of the log.
 func (p *turn) checkContinuity(chunk offsetRange) error {
 	if p.asked && p.link.leads && chunk.to < p.start {
-		return broker.Errorf(broker.ErrConflict, errRewound, "StartFrom is offset %d, and the stream ends at %d", p.start, chunk.to)
+		return broker.Errorf(broker.ErrConflict, errRewound, "StartFrom is offset %d, but the stream ends at %d", p.start, chunk.to)
 	}
 	if p.expected > 0 && chunk.from > p.expected && chunk.from-p.expected > p.skipped.to-p.skipped.from {
 		p.skipped = offsetRange{p.expected, chunk.from}

@@ -34,7 +34,7 @@ func (r *receiver) run() {
 		}
 		if why := err.Error(); why != said {
 			said = why
-			r.conn.log.Warn("rabbitmq: no connection for the receiver", "subscription", r.name, "err", err)
+			r.conn.log.Warn("rabbitmq: the receiver can't connect", "subscription", r.name, "err", err)
 		}
 		r.ReportError(broker.Errorf(kindOf(err, broker.ErrUnavailable), err, "receive from %s", r.name))
 		rewound := errors.Is(err, errRewound)

@@ -71,7 +71,7 @@ func (r *receiver) settleLocked(e *entry) {
 
 func turnLost(s *broker.Settlement) broker.Outcome {
 	return broker.Outcome{State: broker.LeaseLost,
-		Err: broker.Errorf(broker.ErrLeaseLost, nil, "%s %q: the delivery is stale", s.Action, s.Delivery.ID)}
+		Err: broker.Errorf(broker.ErrLeaseLost, nil, "%s %q: the delivery is stale, because the message was nacked or redelivered, or this receiver is no longer active", s.Action, s.Delivery.ID)}
 }
 
 // outcome returns the outcome of a settled message, after a commit that returned err.
@@ -86,7 +86,7 @@ func (r *receiver) outcome(ctx context.Context, s *broker.Settlement, e *entry, 
 		case p.Ended() && r.sessions > p.session:
 			r.mu.Unlock()
 			return broker.Outcome{State: broker.LeaseLost, Err: broker.Errorf(broker.ErrLeaseLost, nil,
-				"%s %q: the connection was lost before a commit covered it", s.Action, s.Delivery.ID)}
+				"%s %q: the connection was lost before its offset was stored", s.Action, s.Delivery.ID)}
 		case !p.isOver() && offset >= p.watermark():
 			r.mu.Unlock()
 			return broker.Outcome{State: broker.Pending}
@@ -151,7 +151,7 @@ func (r *receiver) commit(ctx context.Context) error {
 	got = max(got, r.log.first) // the broker forgets an offset that retention has passed
 	p.committed, r.reached = got, got
 	if got < mark {
-		return fmt.Errorf("stored offset %d of %s, and the broker has %d: %w", mark-1, r.name, int64(got)-1, errOffsetNotStored)
+		return fmt.Errorf("tried to store offset %d of %s, but the broker has %d: %w", mark-1, r.name, int64(got)-1, errOffsetNotStored)
 	}
 	return nil
 }
@@ -173,7 +173,7 @@ func (r *receiver) deadLetter(ctx context.Context, ops []*driver.Op) (any bool) 
 	if r.entity.DeadLetter == "" {
 		for _, op := range ops {
 			op.Untouched = true
-			op.Settlement.Outcome.Err = broker.Errorf(broker.ErrUnsupported, nil, "dead-letter %q: %s has no dead-letter stream: set Entity.DeadLetter in Subscribe or Ensure",
+			op.Settlement.Outcome.Err = broker.Errorf(broker.ErrUnsupported, nil, "dead-letter %q: %s has no dead-letter stream; set Entity.DeadLetter in Subscribe or Ensure",
 				op.Settlement.Delivery.ID, r.name)
 		}
 		return false
