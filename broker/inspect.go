@@ -17,13 +17,13 @@ func (f Figure[T]) Known() bool { return f.Trust != None }
 
 // Backlog describes the messages that a group has not settled yet.
 type Backlog struct {
-	// Waiting counts the messages that no consumer holds, including those that wait for a
-	// delayed redelivery where the broker reports them.
+	// Waiting counts the messages that no consumer holds. That includes messages that wait for a
+	// delayed redelivery, if the broker reports them.
 	//
 	// If InFlight is unknown, an exact Waiting includes the messages in flight. An approximate
-	// one may include them, as on Service Bus, or omit them, as on RabbitMQ queues. A zero
-	// therefore shows that the group is empty only if it is exact, or if InFlight or OldestAge
-	// is known and zero too.
+	// one may include them, as on Service Bus, or omit them, as on RabbitMQ queues. A Waiting of
+	// zero therefore proves that the group is empty only if Waiting is exact, or if InFlight or
+	// OldestAge is known and also zero.
 	Waiting Figure[int64]
 	// InFlight counts the messages that are delivered and not settled.
 	InFlight Figure[int64]
@@ -52,8 +52,8 @@ type DeadLetterScan struct {
 	// Visit is called with each batch of messages, never concurrently. It may keep the
 	// messages, but not the slices.
 	//
-	// Visit sets remove[i] to remove batch[i]. An error ends the scan, after those messages
-	// have been removed.
+	// Visit sets remove[i] to remove batch[i]. If Visit returns an error, the scan removes the
+	// marked messages and then ends.
 	Visit func(batch []DeadLetteredMessage, remove []bool) error
 	// Removes allows Visit to remove messages. Without it, remove is ignored, and the scan
 	// needs fewer permissions on some brokers.

@@ -56,13 +56,14 @@ func (c *conn) inspectGroup(ctx context.Context, e broker.Entity) (*inspect.Grou
 	return inspect.Open(ctx, c.Cluster, s, inspect.Options{Share: c.opts.Mode == Share, Uncommitted: c.opts.Uncommitted})
 }
 
-// ListGroups implements driver.ListingConn. It lists the groups of both modes.
+// ListGroups implements driver.ListingConn. It lists both consumer groups and share groups.
 func (c *conn) ListGroups(ctx context.Context) ([]broker.Entity, error) {
 	topics, err := inspect.List(ctx, c.Cluster)
 	if err != nil {
 		return nil, client.Wrap(c.Renewable(err), "kafka: list groups")
 	}
-	// Kafka creates a group only when it is first used.
+	// Add the dead-letter group explicitly, because Kafka creates a group only when it is first
+	// used.
 	topics.Add(c.opts.DeadLetter, deadLetterGroup(c.opts.DeadLetter))
 	var entities []broker.Entity
 	for topic, groups := range topics {
@@ -74,7 +75,7 @@ func (c *conn) ListGroups(ctx context.Context) ([]broker.Entity, error) {
 			switch group {
 			case deadLetterGroup(topic):
 				e.Group = broker.DeadLetterGroup
-			case broker.DeadLetterGroup: // as a portable name, this would mean the other group
+			case broker.DeadLetterGroup: // as Entity.Group, this name would select the dead-letter group
 				e.Group, e.Subscription = "", topic+"/"+group
 			}
 			entities = append(entities, e)

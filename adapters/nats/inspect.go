@@ -63,7 +63,7 @@ func (c *conn) inspectGroup(ctx context.Context, e broker.Entity, doing string) 
 			return err
 		})
 	}
-	if err == nil { // last, so that the stream has every message that a consumer has counted
+	if err == nil { // look up the stream last, so that it has every message that a consumer has counted
 		g.stream, err = c.stream(ctx, stream)
 	}
 	if err != nil {
@@ -90,7 +90,8 @@ func (g *inspectedGroup) topicFilters() []string {
 	return []string{g.topic}
 }
 
-// firstUnsettled returns a sequence that no unsettled message of a consumer precedes.
+// firstUnsettled returns a lower bound for the stream sequence of a consumer's first unsettled
+// message.
 func firstUnsettled(k *jetstream.ConsumerInfo) uint64 {
 	if k.NumAckPending > 0 {
 		return k.AckFloor.Stream + 1
@@ -146,7 +147,8 @@ func (g *inspectedGroup) readMessage(ctx context.Context, q messageQuery) (*stor
 	return reply.Message, err
 }
 
-// firstMessage returns the first message at or after the start of q that matches a filter, or nil.
+// firstMessage returns the first message that matches one of the filters, or nil. The search
+// starts at the sequence or time in q.
 func (g *inspectedGroup) firstMessage(ctx context.Context, filters []string, q messageQuery) (first *storedMessage, _ error) {
 	for _, q.NextFor = range filters {
 		m, err := g.readMessage(ctx, q)
@@ -160,8 +162,8 @@ func (g *inspectedGroup) firstMessage(ctx context.Context, filters []string, q m
 	return first, nil
 }
 
-// asDelivered returns m in the form in which a consumer would deliver it. The reply subject
-// is only for decode, which derives the ID of another library's message from it.
+// asDelivered returns m in the form in which a consumer would deliver it. It has a reply subject
+// only because decode needs that to derive an ID for a message from another library.
 func (m *storedMessage) asDelivered() *natsgo.Msg {
 	header, _ := natsgo.DecodeHeadersMsg(m.Header) // a garbled header never hides a message
 	reply := ackPrefix + "stream.consumer.1." + strconv.FormatUint(m.Sequence, 10) + ".0." + strconv.FormatInt(m.Time.UnixNano(), 10) + ".0"
@@ -195,8 +197,8 @@ func (c *conn) Backlog(ctx context.Context, e broker.Entity) (b broker.Backlog, 
 	return b, nil
 }
 
-// countUnclaimed counts the group's messages that no consumer counts: the delayed messages,
-// and all messages of a group without a consumer.
+// countUnclaimed counts the group's messages that are missing from the consumers' statistics.
+// These are the delayed messages and, if the group has no consumer, all its messages.
 func (g *inspectedGroup) countUnclaimed(ctx context.Context) (n int64, _ error) {
 	type query struct {
 		Filter string `json:"subjects_filter"`
@@ -208,7 +210,8 @@ func (g *inspectedGroup) countUnclaimed(ctx context.Context) (n int64, _ error) 
 	}
 	api := "STREAM.INFO." + g.streamName()
 	if g.topic != "" && longestDelay(g.stream.CachedInfo().Config, g.topic) > 0 {
-		// Each delayed message has its own subject. The offset keeps them out of the response.
+		// Each delayed message has its own subject, so count the subjects. The huge paging
+		// offset makes the server return only their number, and not the list.
 		r, err := callAPI[reply](ctx, g.c, api, query{schedulePrefix(g.topic) + "*", math.MaxInt32})
 		if n = r.Total; err != nil {
 			return 0, err

@@ -81,7 +81,7 @@ func (c *conn) entitiesOf(ctx context.Context, stream string) (entities []broker
 	return entities, nil
 }
 
-// consumerTopic returns the topic that a consumer's own settings name, or "".
+// consumerTopic returns a consumer's topic, or "" if its settings don't identify one.
 func consumerTopic(k jetstream.ConsumerConfig) string {
 	if topic := k.Metadata[metaTopic]; topic != "" {
 		return topic
@@ -92,7 +92,8 @@ func consumerTopic(k jetstream.ConsumerConfig) string {
 	return ""
 }
 
-// streamTopics returns the topics that a stream's settings name. A wildcard names none.
+// streamTopics returns the topics that appear in a stream's settings. It skips subjects with
+// wildcards.
 func streamTopics(s jetstream.StreamConfig) []string {
 	if topic := s.Metadata[metaTopic]; topic != "" {
 		return []string{topic}

@@ -18,7 +18,7 @@ import (
 const (
 	scanPull      = 32          // the most messages per pull of a scan
 	scanPullWait  = time.Second // how long such a pull waits for messages
-	scanPullTries = 3           // empty pulls in a row after which the other messages count as held
+	scanPullTries = 3           // after this many empty pulls in a row, assume that another client holds the rest
 
 	needsFreeReceives = "the scan can't receive them safely, because the consumer has a delivery limit or no explicit acks; remove the limit"
 )
@@ -29,9 +29,9 @@ func canReceiveFreely(k jetstream.ConsumerConfig) bool {
 	return k.AckPolicy == jetstream.AckExplicitPolicy && k.MaxDeliver <= 0 && k.Metadata[metaMaxDeliveries] == "" && !k.HeadersOnly
 }
 
-// scanByReceiving receives and visits the want unsettled messages of a consumer that don't come
-// after a sequence. It acks the removed ones. It holds the others, so that the server moves
-// on, and nacks them at the end.
+// scanByReceiving receives and visits a consumer's unsettled messages up to the stream sequence
+// through. want is their expected number. It acks the messages that Visit removes. It leaves the
+// others unsettled, so that the server delivers later messages, and nacks them at the end.
 func (s *scanner) scanByReceiving(ctx context.Context, k jetstream.Consumer, want int, through uint64) (err error) {
 	cfg := k.CachedInfo().Config
 	if !canReceiveFreely(cfg) {
@@ -54,7 +54,8 @@ func (s *scanner) scanByReceiving(ctx context.Context, k jetstream.Consumer, wan
 	if cfg.MaxAckPending > 0 {
 		most = min(most, cfg.MaxAckPending)
 	}
-	// A held message is redelivered if its lease ends, which counts as a repeat.
+	// A held message is redelivered when its lease ends. repeats counts such redeliveries in a
+	// row, and the scan stops if it gets nothing else.
 	for repeats, empty, passed := 0, 0, false; want > 0 && !passed && len(held) < most && repeats <= len(held); {
 		pulled, err := s.pull(ctx, k, min(want, most-len(held)))
 		var fresh []*natsgo.Msg
@@ -92,7 +93,8 @@ func (s *scanner) scanByReceiving(ctx context.Context, k jetstream.Consumer, wan
 	return nil
 }
 
-// pull receives up to n messages. It returns the received ones also after an error.
+// pull receives up to n messages. If it fails, it still returns the messages that it has
+// received.
 func (s *scanner) pull(ctx context.Context, k jetstream.Consumer, n int) ([]*natsgo.Msg, error) {
 	info := k.CachedInfo()
 	n = min(n, scanPull, cmp.Or(info.Config.MaxRequestBatch, scanPull))
@@ -113,7 +115,7 @@ func (s *scanner) pull(ctx context.Context, k jetstream.Consumer, n int) ([]*nat
 	})
 }
 
-// release nacks the deliveries with the given reply subjects, also if ctx has just ended.
+// release nacks the deliveries with the given reply subjects, even if ctx has just ended.
 func (s *scanner) release(ctx context.Context, replies []string) error {
 	ctx, cancel := grace.Extend(ctx)
 	defer cancel()

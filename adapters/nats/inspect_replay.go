@@ -71,8 +71,9 @@ func (g *inspectedGroup) checkReplay() error {
 	}
 }
 
-// firstToReplay returns the sequence of the consumer's first message since a time, or 0 if the
-// consumer has not delivered that message. It returns none before the consumer's own start.
+// firstToReplay returns the stream sequence of the consumer's first message at or after the time
+// since. It returns 0 if the consumer has not delivered that message yet. The result is never
+// before the consumer's configured start.
 func (g *inspectedGroup) firstToReplay(ctx context.Context, k *jetstream.ConsumerInfo, since time.Time) (uint64, error) {
 	if start := k.Config.OptStartTime; start != nil && start.After(since) {
 		since = *start
@@ -91,8 +92,8 @@ func unsettledCount(k *jetstream.ConsumerInfo) int64 {
 	return int64(k.NumPending) + int64(k.NumAckPending)
 }
 
-// resetConsumers moves each consumer back to its element of firsts, or to its oldest unsettled
-// message if that is earlier. It returns by how much the backlog grew.
+// resetConsumers moves consumer i back to the stream sequence firsts[i], or to its oldest
+// unsettled message if that is earlier. It returns by how much the backlog grew.
 func (g *inspectedGroup) resetConsumers(ctx context.Context, firsts []uint64) (broker.Figure[int64], error) {
 	grown := make([]int64, len(firsts))
 	err := eachConcurrently(0, len(firsts), func(i int) error {

@@ -27,8 +27,8 @@ import (
 const (
 	scanning = "scan dead letters of"
 
-	scanBatch      = 256     // messages at which a batch is passed to Visit
-	scanBatchBytes = 4 << 20 // or bytes
+	scanBatch      = 256     // a batch is passed to Visit when it has this many messages
+	scanBatchBytes = 4 << 20 // or this many bytes
 	maxReadAhead   = 32      // the most sequences that are read in one step
 )
 
@@ -70,8 +70,8 @@ func (s *scanner) wrap(ctx context.Context, err error) error {
 
 func (s *scanner) lastSequence() uint64 { return s.stream.CachedInfo().State.LastSeq }
 
-// mustRemoveByAck reports whether the scan removes messages and must not delete them from the
-// stream. It returns an error if the scan can't ack them either.
+// mustRemoveByAck reports whether the scan has to remove messages by acking them, because it
+// must not delete them from the stream. It returns an error if neither is possible.
 func (s *scanner) mustRemoveByAck(ctx context.Context) (bool, error) {
 	if !s.scan.Removes {
 		return false, nil
@@ -164,9 +164,10 @@ func (s *scanner) scanStream(ctx context.Context, filters []string, from uint64)
 	return flush()
 }
 
-// eachMessage passes the matching messages from one sequence through another to f, until f
-// returns false or an error. The server returns one message per request. So each step searches
-// for the next match, and reads the sequences after it concurrently if they tend to match too.
+// eachMessage calls f for each matching message in an inclusive range of sequences, until f
+// returns false or an error. The server returns only one message per request. To save round
+// trips, each step searches for the next match and, if matches have been dense, also reads the
+// following sequences concurrently.
 func (s *scanner) eachMessage(ctx context.Context, filters []string, from, through uint64, f func(*storedMessage) (more bool, _ error)) error {
 	for ahead := 2; from <= through; {
 		first, err := s.firstMessage(ctx, filters, messageQuery{Sequence: from})
@@ -196,7 +197,7 @@ func (s *scanner) eachMessage(ctx context.Context, filters []string, from, throu
 	return nil
 }
 
-// visit passes msgs to Visit, and calls remove for those that it marks.
+// visit passes msgs to Visit, and calls remove for each message that Visit marks.
 func (s *scanner) visit(ctx context.Context, msgs []*natsgo.Msg, remove func(context.Context, *natsgo.Msg) error) error {
 	if len(msgs) == 0 {
 		return nil
@@ -246,7 +247,7 @@ func (s *scanner) deleteMessage(ctx context.Context, m *natsgo.Msg) error {
 // maxSources bounds the cache of sourceTopic.
 const maxSources = 1024
 
-// sourceTopic returns the topic of a subscription, or "" if that can't be found out.
+// sourceTopic returns the topic of a subscription, or "" if it is unknown.
 func (s *scanner) sourceTopic(ctx context.Context, subscription string) (string, error) {
 	stream, consumer, err := splitSubscription(subscription)
 	if topic, cached := s.sources[subscription]; cached || err != nil {

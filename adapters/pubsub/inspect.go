@@ -40,7 +40,8 @@ func (c *conn) inspectedSubscription(ctx context.Context, operation, subscriptio
 	return sub, wrapped(ctx, needs("pubsub.subscriptions.get", err), "%s %s", operation, name)
 }
 
-// topicID returns the name of a topic as callers write it. It is empty for a deleted topic.
+// topicID converts a topic's full resource name to the form that callers use in Entity.Topic. It
+// is empty for a deleted topic.
 func (c *conn) topicID(name string) string {
 	if !strings.HasPrefix(name, "projects/") {
 		return ""

@@ -21,7 +21,8 @@ import (
 const snapshotLife = 7 * 24 * time.Hour
 
 // Replay implements driver.ReplayingConn. A seek also acks every message that is older than its
-// time (PS-F-100), so Replay refuses unless the subscription has no such message.
+// time (PS-F-100), so Replay returns an error if the subscription has an unacked message that
+// old.
 func (c *conn) Replay(ctx context.Context, e broker.Entity, o broker.ReplayOptions) (result broker.ReplayResult, _ error) {
 	sub, err := c.inspectedSubscription(ctx, "replay", e.Subscription)
 	if err != nil {

@@ -22,18 +22,18 @@ const (
 	// scanLease is how long messages stay hidden after a scan has crashed.
 	scanLease = time.Minute
 
-	// maxScanned is how many messages a scan holds. Each takes a few hundred bytes.
+	// maxScanned is the most messages that a scan holds unacked. Each takes a few hundred bytes.
 	maxScanned = 100_000
 
 	// scanPullWait is the deadline of a scan's pulls from the service. A shorter one can miss
 	// waiting messages (PS-F-45).
 	scanPullWait = 10 * time.Second
 
-	// snapshotError is the error that a scan tolerates in the time that it reads from a snapshot
-	// of the service, whose precision is not documented (PS-F-701).
+	// snapshotError is the tolerance for a publish time that is derived from a snapshot's
+	// expiry. The precision of that expiry is not documented (PS-F-701).
 	snapshotError = 10 * time.Second
 
-	// scanTries is how often a scan sends a request that fails temporarily.
+	// scanTries is the most attempts that a scan makes at a request that fails temporarily.
 	scanTries = 8
 
 	// maxSources bounds the cache of source subscriptions, whose names come from messages.
@@ -79,8 +79,8 @@ type scanner struct {
 	blockedKeys map[string]bool   // on an ordered subscription, the keys of messages that stay
 }
 
-// checkComplete returns ErrIncomplete if there is a sign that the scan has missed messages.
-// Empty pulls don't prove the opposite (PS-F-603).
+// checkComplete returns ErrIncomplete if there is a sign that the scan has missed messages. The
+// check is needed because an empty pull doesn't prove that the subscription is empty (PS-F-603).
 func (s *scanner) checkComplete(ctx context.Context, began time.Time) error {
 	incomplete := func(reason string) error {
 		return broker.Errorf(broker.ErrIncomplete, nil, "scan dead letters of %s: %s", s.sub.Name, reason)
@@ -91,7 +91,9 @@ func (s *scanner) checkComplete(ctx context.Context, began time.Time) error {
 	case s.sub.RetryPolicy != nil:
 		return incomplete("its retry policy hides messages for a while after each scan; remove the policy")
 	}
-	// Without a backlog, oldest is the current time. The midpoint allows for a clock error.
+	// The scan has missed a message if the oldest unacked one is older than expected. If the
+	// scan pulled nothing, the backlog should be empty, and oldestUnacked then returns the
+	// current time. Comparing with the middle of the scan allows for a clock error.
 	expected := began.Add(s.c.Now().Sub(began) / 2)
 	if !s.earliest.IsZero() {
 		expected = s.earliest.Add(-s.snapshotError)
@@ -135,7 +137,8 @@ func (s *scanner) visit(batch []broker.DeadLetteredMessage, remove []bool) error
 	return nil
 }
 
-// independentPrefix returns how many of the first messages can be visited together.
+// independentPrefix returns how many messages from the start of batch can be passed to one call
+// of Visit. If the scan removes messages, the prefix ends at the first repeated or blocked key.
 func (s *scanner) independentPrefix(batch []broker.DeadLetteredMessage) int {
 	keys := map[string]bool{}
 	for i, m := range batch {
@@ -168,8 +171,9 @@ func (s *scanner) Receive(ctx context.Context) ([]holdscan.Message[string], erro
 	return msgs, err
 }
 
-// pull returns no messages only if the server has waited for them. It doesn't repeat a pull
-// whose response was lost, because the scan would miss that response's messages.
+// pull returns the next messages. An empty result means that the server waited and found none.
+// It doesn't repeat a pull whose response was lost, because the scan would miss that response's
+// messages.
 func (s *scanner) pull(ctx context.Context) ([]*pb.ReceivedMessage, error) {
 	for try := 1; ; try++ {
 		p := pull{wait: s.wait, began: time.Now()}
@@ -241,8 +245,8 @@ func (s *scanner) Release(ctx context.Context, ackIDs []string) error {
 	return wrapped(ctx, err, "scan dead letters of %s: some messages stay hidden for up to %s", s.sub.Name, scanLease)
 }
 
-// settle acks messages, or sets their leases to seconds. lost counts the ack IDs that the
-// service reports as invalid.
+// settle acks messages if seconds is the constant acking, and otherwise sets their leases to
+// that many seconds. lost counts the ack IDs that the service reports as invalid.
 func (s *scanner) settle(ctx context.Context, ackIDs []string, seconds int32) (lost int, _ error) {
 	for pending := range slices.Chunk(ackIDs, maxAcks) {
 		for try := 1; len(pending) > 0; try++ {

@@ -24,8 +24,8 @@ type inspection struct {
 	facts *entitySettings // nil if the settings can't be read
 }
 
-// inspect resolves e. The error is that of the lookup of its settings; the inspection is
-// nil only for an invalid name.
+// inspect starts an inspection of e, and looks up the entity's settings. If the lookup fails, it
+// returns both the inspection and the error. The inspection is nil only if e's name is invalid.
 func (c *conn) inspect(ctx context.Context, e broker.Entity) (*inspection, error) {
 	src, err := parseSource(e.Subscription)
 	if err != nil {
@@ -67,7 +67,8 @@ type counts struct {
 	deadLettered int64 // in the entity's own dead-letter sub-queue
 }
 
-// count returns zeros if the entity's settings can't be read.
+// count returns the entity's numbers of messages, or zeros if the entity's settings can't be
+// read.
 func (in *inspection) count(ctx context.Context) (n counts, _ error) {
 	if in.facts == nil {
 		return n, nil
@@ -108,13 +109,13 @@ func (in *inspection) newLinks() *links {
 
 // closeLinks waits a limited time for the links to close, even if the operation was cancelled.
 func (in *inspection) closeLinks(ls *links) {
-	_ = in.c.closes.do(context.Background(), in.name, func(context.Context) error { // a timeout leaves the closing running
+	_ = in.c.closes.do(context.Background(), in.name, func(context.Context) error { // after a timeout, the close continues in the background
 		ls.close()
 		return nil
 	})
 }
 
-// request calls f with the receiver of ls, and again while it fails temporarily.
+// request calls f with the receiver of ls, and retries while f fails temporarily.
 func request(ctx context.Context, ls *links, f func(context.Context, *azservicebus.Receiver) error) error {
 	for failures, began := 1, time.Now(); ; failures++ {
 		l, err := ls.get(ctx)

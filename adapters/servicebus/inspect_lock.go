@@ -12,14 +12,16 @@ import (
 )
 
 const (
-	// maxLocked is how many messages a scan holds. Each lock is renewed with its own request.
+	// maxLocked is the most messages that a scan keeps locked. Each lock is renewed with its own
+	// request.
 	maxLocked = 10_000
 
 	// scanWait is how long a scan waits for a message or a session.
 	scanWait = time.Second
 
-	// scanFill is how long a scan waits for a full batch. Credit then stays unused only if the
-	// entity is drained. Otherwise closing the link could leave messages locked (SB-F-57).
+	// scanFill is how long a scan waits for a full batch. The wait makes sure that the link has
+	// unused credit only if the entity is empty. Closing a link with unused credit could
+	// otherwise leave messages locked (SB-F-57).
 	scanFill = 250 * time.Millisecond
 )
 
@@ -150,7 +152,8 @@ func (s *lockScanner) forEachLock(ctx context.Context, tokens []lockToken, send 
 	return nil
 }
 
-// firstError calls f for 0 to n-1, a batch at a time, and returns the first error.
+// firstError calls f for each index below n, with up to scanBatch calls at a time, and returns
+// the first error.
 func firstError(n int, f func(i int) error) error {
 	var calls errgroup.Group
 	calls.SetLimit(scanBatch)

@@ -26,13 +26,13 @@ const (
 	// defaultDeliveries is the service's default limit (SB-F-18).
 	defaultDeliveries = 10
 
-	// propertyFailedAt is the time of a consumer's dead-lettering, in Unix milliseconds. It
-	// never becomes a header.
+	// propertyFailedAt is the application property that holds the time at which a consumer
+	// dead-lettered the message, in Unix milliseconds. It never becomes a header.
 	propertyFailedAt = "onceline-dead-letter-time"
 )
 
-// ScanDeadLetters implements driver.ScanningConn. A scan that only looks peeks at the messages,
-// and one that removes has to lock them.
+// ScanDeadLetters implements driver.ScanningConn. A read-only scan peeks at the messages. A scan
+// that removes messages has to lock them.
 func (c *conn) ScanDeadLetters(ctx context.Context, e broker.Entity, scan broker.DeadLetterScan) error {
 	in, lookupErr := c.inspect(ctx, e)
 	if lookupErr != nil && !errors.Is(lookupErr, broker.ErrUnauthorized) && !errors.Is(lookupErr, errNoAdmin) {
@@ -67,8 +67,9 @@ func (c *conn) ScanDeadLetters(ctx context.Context, e broker.Entity, scan broker
 	return err
 }
 
-// liftDeliveryLimit makes sure that a scan can't exhaust the deliveries of the messages that it
-// locks and leaves. It changes only the default limit of a dead-letter group that Ensure created.
+// liftDeliveryLimit makes sure that repeated scans can't take a message over the entity's
+// delivery limit. It raises the limit only for a dead-letter group that Ensure created and that
+// still has the default limit. For any other entity whose limit is too low, it returns an error.
 func (in *inspection) liftDeliveryLimit(ctx context.Context, e broker.Entity) error {
 	limit := in.facts.deliveries
 	if limit >= unlimitedDeliveries {
@@ -121,7 +122,8 @@ func (in *inspection) scanByPeeking(ctx context.Context, expected int64, scan br
 		var batch []broker.DeadLetteredMessage
 		more = false
 		for _, m := range page {
-			// The count makes the end independent of the clocks, unless it is unknown or too low.
+			// Stop at the first message that arrived after the scan began, but only after the
+			// expected number of messages. That way a clock difference can't end the scan early.
 			if visited >= expected && deref(m.EnqueuedTime).After(began) && m.State != azservicebus.MessageStateScheduled {
 				more = false
 				break
@@ -153,7 +155,8 @@ func (in *inspection) describe(m *azservicebus.ReceivedMessage) broker.DeadLette
 	d := broker.DeadLetteredMessage{Topic: cmp.Or(in.src.queue, in.src.topic)}
 	fill(&d.Message, m, d.Topic, in.c.opts.trustIDs)
 	if in.src.subQueue != 0 {
-		// A message in a sub-queue keeps the time at which it entered the entity (SB-F-702).
+		// In a sub-queue, EnqueuedTime is assumed to be the time of the original send, so it
+		// can't serve as FailedAt (SB-F-702).
 		d.SourceTopic = d.Topic
 		d.Source = cmp.Or(d.Headers.Get(driver.HeaderSource), in.name[:strings.Index(in.name, "/$")])
 	} else {
@@ -166,7 +169,7 @@ func (in *inspection) describe(m *azservicebus.ReceivedMessage) broker.DeadLette
 	return d
 }
 
-// scanned returns m in the form of package holdscan.
+// scanned converts m to a holdscan.Message.
 func scanned[H any](in *inspection, m *azservicebus.ReceivedMessage, handle H) holdscan.Message[H] {
 	return holdscan.Message[H]{DeadLetteredMessage: in.describe(m), NativeID: strconv.FormatInt(sequence(m), 10), Stored: deref(m.EnqueuedTime), Handle: handle}
 }

@@ -14,15 +14,17 @@ import (
 )
 
 const (
-	// maxScannedSessions is how many sessions a scan keeps locked. Each has its own links.
+	// maxScannedSessions is the most sessions that a scan keeps locked. Each has its own links.
 	maxScannedSessions = 1000
 
-	// maxScannedInSessions is how many messages a scan passes. They need no renewals of their own.
+	// maxScannedInSessions is the most messages that a scan of sessions keeps locked. It is
+	// higher than maxLocked, because renewing a session's lock covers all its messages.
 	maxScannedInSessions = 100_000
 )
 
-// scanSessions locks one session after the other, and keeps those in which messages stay, so
-// that the service grants the next one. Closing a session counts no delivery (SB-F-24).
+// scanSessions scans one session after the other. It keeps a session locked if messages remain
+// in it, so that the service does not grant that session again. Closing a session counts no
+// delivery (SB-F-24).
 func (in *inspection) scanSessions(ctx context.Context, expected int64, scan broker.DeadLetterScan) error {
 	s := &sessionScanner{inspection: in, removes: scan.Removes, locked: map[*link]bool{},
 		acceptor: &receiver{c: in.c, src: in.src, links: in.c.newLinks(nil)}}
@@ -174,7 +176,7 @@ func (s *sessionScanner) Renew(ctx context.Context, _ []int64) error {
 func (s *sessionScanner) Release(ctx context.Context, _ []int64) error {
 	if s.pending != nil {
 		s.pending.drop(errLinkLost)
-		_ = s.pending.ready.wait(ctx) // a session that it was granted is closed with the others
+		_ = s.pending.ready.wait(ctx) // if the accept got a session, it is closed with the others
 	}
 	s.closeLinks(s.acceptor.links)
 	return nil

@@ -56,7 +56,8 @@ func (c *conn) Replay(_ context.Context, e broker.Entity, _ broker.ReplayOptions
 		"replay %s: SQS deletes a message when it is acked (SQS-F-41); publish the messages again from their origin", e.Subscription)
 }
 
-// ListGroups implements driver.ListingConn. The tags of a queue have its portable names.
+// ListGroups implements driver.ListingConn. It reads each queue's topic and group names from the
+// queue's tags.
 func (c *conn) ListGroups(ctx context.Context) ([]broker.Entity, error) {
 	queues, err := c.listQueues(ctx)
 	if err != nil {
@@ -141,7 +142,7 @@ func (c *conn) lookUpWithTags(ctx context.Context, r ref, name string) (*Queue, 
 	return q, tags, err
 }
 
-// addTopics gives each queue without a topic the SNS topic that it subscribes to. It returns
+// addTopics fills in the missing topic of each queue that subscribes to an SNS topic. It returns
 // the topics to which none of the queues subscribes.
 func (c *conn) addTopics(ctx context.Context, queues map[string]*listedQueue) (unsubscribed []broker.Entity, _ error) {
 	subscribers := map[string][]*listedQueue{} // by the topic's ARN

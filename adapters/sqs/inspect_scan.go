@@ -23,9 +23,9 @@ const (
 	// scanLease is how long messages stay hidden after a scan has crashed.
 	scanLease = time.Minute
 
-	// maxScanned is how many messages a scan holds. A FIFO queue's quota (SQS-F-700) allows
-	// renewing that many in a third of scanLease, and it is below the limit on messages in
-	// flight (SQS-F-30).
+	// maxScanned is the most messages that a scan holds. A FIFO queue's quota (SQS-F-700) allows
+	// renewing that many in a third of scanLease. The number is also below the limit on messages
+	// in flight (SQS-F-30).
 	maxScanned = 50_000
 
 	// scanRequests is how many requests renew or release leases at a time.
@@ -95,9 +95,9 @@ func (s *scanner) Receive(ctx context.Context) ([]holdscan.Message[*string], err
 	return msgs, err
 }
 
-// releaseCutGroup releases the last FIFO group of a full response, and returns the other
-// messages. Holding a part of that group would hide its rest (SQS-F-28), whereas a later
-// response can have all of it (SQS-F-51).
+// releaseCutGroup releases the messages of the last FIFO group in a full response, and returns
+// the other messages. The response may have only a part of that group, and holding that part
+// would hide the rest (SQS-F-28). A later response can have the whole group (SQS-F-51).
 func (s *scanner) releaseCutGroup(ctx context.Context, msgs []types.Message) ([]types.Message, error) {
 	if !s.q.FIFO || len(msgs) < batchSize {
 		return msgs, nil
@@ -140,8 +140,9 @@ func (s *scanner) describe(ctx context.Context, m *types.Message, sent time.Time
 	return d, err
 }
 
-// lookUpSource describes the named queue, which is in the dead-letter queue's account. If its
-// tags can't be read, the topic is the queue itself, or unknown with SNS.
+// lookUpSource describes the named queue, which is in the dead-letter queue's account. If the
+// queue's tags can't be read, its topic is assumed to be the queue itself. With SNS fan-out, the
+// topic then stays unknown.
 func (s *scanner) lookUpSource(ctx context.Context, name string) (sourceQueue, error) {
 	source, known := s.sources[name]
 	if known || len(name) > maxQueueName || !plainName(label(name)) {
@@ -157,7 +158,8 @@ func (s *scanner) lookUpSource(ctx context.Context, name string) (sourceQueue, e
 	if source.topic = tags[tagTopic]; source.topic == "" && s.c.topics == nil {
 		source.topic = label(name)
 	}
-	// The suffix is optional, so the source is named in the same way as the dead-letter topic.
+	// The suffix .fifo is optional in a topic's name. Add it only if the caller used it for the
+	// dead-letter topic.
 	if source.topic != "" && strings.HasSuffix(s.topic, fifoSuffix) {
 		source.topic += fifoSuffix
 	}

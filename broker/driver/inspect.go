@@ -10,9 +10,10 @@ import (
 	"github.com/onceline/onceline/broker"
 )
 
-// The optional interfaces for inspection. Their methods get an entity whose Subscription is
-// set, also if it has a Group. Its zero settings are taken from the connection's last Ensure.
-// Their context is cancelled when the connection is closed.
+// An adapter's Conn can implement these optional interfaces to support inspection. The entity
+// that their methods receive always has Subscription set, even if the caller set only Group.
+// Settings that the caller left zero are filled in from the connection's last Ensure. The
+// methods' context is cancelled when the connection is closed.
 type (
 	// BacklogConn is a Conn that supports [broker.BacklogOf].
 	BacklogConn interface {
@@ -23,9 +24,9 @@ type (
 	// ScanningConn is a Conn that supports [broker.ScanDeadLetters].
 	ScanningConn interface {
 		Conn
-		// ScanDeadLetters calls scan.Visit with a remove slice of the batch's length. Without
-		// scan.Removes, no element of it is set afterwards. New fills in an empty Reason,
-		// Source or Attempts from the message's headers.
+		// ScanDeadLetters calls scan.Visit with a remove slice of the batch's length. If
+		// scan.Removes is false, Visit returns with all its elements false. The connection that
+		// [New] returns fills in an empty Reason, Source or Attempts from the message's headers.
 		ScanDeadLetters(ctx context.Context, e broker.Entity, scan broker.DeadLetterScan) error
 	}
 
@@ -35,7 +36,8 @@ type (
 		Replay(ctx context.Context, e broker.Entity, o broker.ReplayOptions) (broker.ReplayResult, error)
 	}
 
-	// ListingConn is a Conn that supports [broker.ListGroups]. New sorts the result.
+	// ListingConn is a Conn that supports [broker.ListGroups]. The connection that [New] returns
+	// sorts the result.
 	ListingConn interface {
 		Conn
 		ListGroups(ctx context.Context) ([]broker.Entity, error)
@@ -71,7 +73,7 @@ func (c *conn) ScanDeadLetters(ctx context.Context, e broker.Entity, scan broker
 	})
 }
 
-// describeFailure fills in the empty fields of m that its dead-letter headers record.
+// describeFailure fills in m's empty failure fields from its dead-letter headers.
 func describeFailure(m *broker.DeadLetteredMessage) {
 	attempts, _ := strconv.Atoi(m.Headers.Get(HeaderAttempts))
 	m.Reason = cmp.Or(m.Reason, m.Headers.Get(HeaderReason))

@@ -62,8 +62,8 @@ func run(ctx context.Context, databaseURL, brokerURL string) (invoices int) {
 	outbox := dedup.NewOutbox(store, "orders", dedup.OutboxOptions{Wake: relay.Wake})
 	running.Go(func() { check(relay.Run(ctx)) })
 
-	// Add a second copy, like that of a relay which crashed before it deleted the row. Copy
-	// keeps the broker from dropping it.
+	// Simulate a duplicate, which a relay sends if it crashes between publishing a message and
+	// deleting its row. Setting Message.Copy stops the broker from dropping it.
 	_, err = publisher.Publish(ctx, broker.Message{ID: "order-1:placed:v1", Copy: "2", Key: "customer-7", Body: []byte("order-1")})
 	check(err)
 	check(placeOrder(ctx, outbox, "order-1", "customer-7"))

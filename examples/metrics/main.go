@@ -1,12 +1,12 @@
-// Command metrics is a service whose metrics Prometheus scrapes. It writes orders to an
-// outbox, relays them to a broker, and books each one once, although it sends some twice.
-// It exports the metrics of both broker/otel and dedup/otel.
+// Command metrics is a service whose metrics Prometheus scrapes. It writes orders to an outbox,
+// and a relay publishes them to a broker. Some orders are sent twice on purpose, but an inbox
+// books each only once. It exports the metrics of both broker/otel and dedup/otel.
 //
 //	go run . -addr 127.0.0.1:9464
 //	curl http://127.0.0.1:9464/metrics
 //
-// The files beside ../../docs/operations/README.md go with it: prometheus.yml scrapes it,
-// alerts.yml and dashboard.json read what it exports.
+// The folder docs/operations has matching files: prometheus.yml scrapes this service, and
+// alerts.yml and dashboard.json use its metrics.
 package main
 
 import (

@@ -66,7 +66,7 @@ func open(ctx context.Context, db string) (s *service, err error) {
 		return s, err
 	}
 
-	// The store and its metrics.
+	// Open the database, and export its metrics.
 	if s.store, err = sqlite.Open(ctx, db, sqlite.Options{}); err != nil {
 		return s, err
 	}
@@ -82,7 +82,7 @@ func open(ctx context.Context, db string) (s *service, err error) {
 	}
 	s.watch(t.Inbox(s.inbox), t.Calls(s.calls), t.Outbox(topic, s.store), t.DuplicatesApplied("billing", s.bookedTwice))
 
-	// The broker.
+	// Start an in-memory broker.
 	s.broker = memory.New()
 	s.conn = s.brokerTelemetry.Conn(s.broker.Conn())
 	if err := s.conn.Ensure(ctx, billing); err != nil {
@@ -97,7 +97,8 @@ func open(ctx context.Context, db string) (s *service, err error) {
 	}
 	s.relay = dedup.NewRelay(s.store, topic, pub, dedup.RelayOptions{Published: t.Published(topic)})
 	s.watch(t.Relay(s.relay))
-	// A publisher without an outbox records the age of each attempt.
+	// The service publishes to a second topic directly, without an outbox. Its publisher records
+	// the age of each message at each attempt.
 	if err := s.conn.Ensure(ctx, broker.Entity{Topic: "prices", Window: time.Minute}); err != nil {
 		return s, err
 	}
@@ -112,13 +113,14 @@ func open(ctx context.Context, db string) (s *service, err error) {
 
 func (s *service) watch(stops ...func()) { s.stops = append(s.stops, stops...) }
 
-// bookedTwice counts the surplus bookings.
+// bookedTwice returns the number of duplicate bookings, which should be zero.
 func (s *service) bookedTwice(ctx context.Context) (n int64, err error) {
 	err = s.store.DB().QueryRowContext(ctx, "SELECT count(*) - count(DISTINCT order_id) FROM booking").Scan(&n)
 	return n, err
 }
 
-// work takes orders, relays and books them until ctx ends.
+// work runs the order generator, the relay, the consumer and the backlog watcher, until ctx ends
+// or one of them stops.
 func (s *service) work(ctx context.Context, every time.Duration) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -144,13 +146,14 @@ func (s *service) work(ctx context.Context, every time.Duration) error {
 	return errors.Join(errs...)
 }
 
-// book is the effect.
+// book inserts a booking for the delivered order. The inbox commits tx only once per order.
 func book(ctx context.Context, tx *sql.Tx, d *broker.Delivery) error {
 	_, err := tx.ExecContext(ctx, "INSERT INTO booking VALUES (?, 42)", d.ID)
 	return err
 }
 
-// take writes orders at a fixed interval, and resubmits every third one as a copy.
+// take adds a new order to the outbox at a fixed interval. It adds every third order twice, so
+// that the inbox has duplicates to skip.
 func (s *service) take(ctx context.Context, every time.Duration) error {
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()

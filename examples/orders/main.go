@@ -68,7 +68,7 @@ func main() {
 	}
 }
 
-// runWithDefaults provides a local database and broker where c names none.
+// runWithDefaults calls run. If c has no database or no broker, it uses a local one.
 func runWithDefaults(ctx context.Context, c config, listener net.Listener) error {
 	if c.database == "" {
 		if err := os.MkdirAll(c.dir, 0o755); err != nil {

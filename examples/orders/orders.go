@@ -53,7 +53,8 @@ func sameAsStored(ctx context.Context, tx *sql.Tx, o order) error {
 	return err
 }
 
-// bill is the effect. It is not idempotent: the inbox makes it commit once per message.
+// bill charges the customer for the delivered order. It need not be idempotent, because the
+// inbox commits tx only once per message.
 func (c config) bill(ctx context.Context, tx *sql.Tx, d *broker.Delivery) error {
 	var o order
 	if err := json.Unmarshal(d.Body, &o); err != nil {

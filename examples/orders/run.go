@@ -26,8 +26,9 @@ var consumeOptions = broker.ConsumeOptions{
 	Backoff:        broker.Backoff{Min: 2 * time.Second, Max: 5 * time.Minute, NoJitter: true},
 }
 
-// run serves until ctx ends or a part fails. It then lets running requests, handlers and
-// publishes finish. Unsent messages stay in the outbox for the next start.
+// run runs the HTTP server, the relay, the consumer and the backlog watcher, until ctx ends or
+// one of them fails. It then lets running requests, handlers and publishes finish. Unsent
+// messages stay in the outbox for the next start.
 func run(ctx context.Context, c config, listener net.Listener) error {
 	db, err := dedup.Open(ctx, c.database, dedup.OpenOptions{}) // migrates, and expires old markers
 	if err != nil {
@@ -75,7 +76,7 @@ func run(ctx context.Context, c config, listener net.Listener) error {
 
 const shutdownTimeout = 30 * time.Second
 
-// serve answers requests until ctx ends, and then waits for those that are running.
+// serve handles HTTP requests until ctx ends, and then waits for the requests in progress.
 func serve(ctx context.Context, listener net.Listener, h http.Handler) error {
 	server := &http.Server{Handler: h, ReadHeaderTimeout: 10 * time.Second}
 	failed := make(chan error, 1)

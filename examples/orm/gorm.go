@@ -37,7 +37,8 @@ func BillWithGORM(db *gorm.DB, inbox *dedup.Inbox[*sql.Tx]) broker.Handler {
 	})
 }
 
-// sqlTx returns the transaction under a GORM transaction, with or without PrepareStmt.
+// sqlTx returns the *sql.Tx that a GORM transaction wraps. It works with or without GORM's
+// PrepareStmt option.
 func sqlTx(db *gorm.DB) (*sql.Tx, error) {
 	pool := db.Statement.ConnPool
 	if prepared, ok := pool.(*gorm.PreparedStmtTX); ok {

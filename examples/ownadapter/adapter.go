@@ -145,7 +145,7 @@ func (p *publisher) Publish(ctx context.Context, ms []broker.Message, rs []broke
 		case errors.Is(err, fs.ErrNotExist): // the topic was deleted
 			rs[i] = broker.Receipt{Verdict: broker.Refused, Err: broker.Errorf(broker.ErrUnroutable, err, "publish")}
 		default:
-			// The rename may have succeeded.
+			// The outcome is unknown, because the file may have been stored before the error.
 			rs[i].Err = broker.Errorf(broker.ErrUnknownOutcome, err, "publish")
 		}
 	}

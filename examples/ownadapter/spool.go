@@ -158,9 +158,9 @@ func (h *held) remove() (bool, error) {
 	return err == nil, err
 }
 
-// deadLetter dead-letters the message. Like move, it reports false if the file is gone. It writes the
-// dead letter before it removes the original, so a crash can duplicate the message but can't lose
-// it.
+// deadLetter moves the message to the dead-letter folder, with its reason. Like move, it reports
+// false if the file is gone. It writes the dead letter before it removes the original, so a
+// crash can duplicate the message but can't lose it.
 func (h *held) deadLetter(reason string) (bool, error) {
 	h.record.Reason = reason
 	b, err := encode(h.record)
@@ -176,7 +176,7 @@ func (h *held) deadLetter(reason string) (bool, error) {
 	return h.remove()
 }
 
-// poll pauses before the next look for new messages. It returns false if ctx has ended.
+// poll pauses before the next check for new messages. It returns false if ctx has ended.
 func poll(ctx context.Context) bool {
 	t := time.NewTimer(5 * time.Millisecond)
 	defer t.Stop()

@@ -34,7 +34,7 @@ func (g *Group) countUnsettled(ctx context.Context, id int32, p position) (tally
 	}
 	if p.settled > 0 && t.records > 0 {
 		unsettled := p.end - p.start - p.settled
-		t.estimated = t.estimated || t.records < p.end-p.start // the settled offsets may be markers
+		t.estimated = t.estimated || t.records < p.end-p.start // the settled offsets may be transaction markers
 		t.records = min(t.records, unsettled)
 	}
 	return t, err

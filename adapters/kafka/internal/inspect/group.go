@@ -55,12 +55,12 @@ func (g *Group) wrap(err error, doing string) error {
 	return client.Wrap(g.cluster.Renewable(err), "%s %s", doing, g.sub.Name())
 }
 
-// load fills g.parts. It reads the group's offsets before the end offsets of
-// the partitions. A concurrent removal of dead letters appends copies of the
-// records that it keeps before it moves the offsets, so in this order the
-// snapshot misses no record.
+// load fills g.parts. It reads the group's offsets before the end offsets of the partitions.
+// That order matters if another client is removing dead letters, because a removal first appends
+// copies and then moves the offsets. The snapshot thus covers either the originals or their
+// copies.
 func (g *Group) load(ctx context.Context) error {
-	earlierEnds, err := g.listOffsets(ctx, latest, false) // a share group's lag covers at least these
+	earlierEnds, err := g.listOffsets(ctx, latest, false) // read first, so a share group's lag reaches at least these ends
 	if err != nil {
 		return err
 	}
@@ -109,10 +109,11 @@ func (g *Group) load(ctx context.Context) error {
 // storedOffset is a consumer group's committed offset or a share group's start offset.
 type storedOffset struct {
 	at  int64
-	lag int64 // a share group's unsettled offsets, or -1
+	lag int64 // the number of a share group's unsettled offsets, or -1
 }
 
-// storedOffsets returns the offsets that the group has for the topic, if it has the given type.
+// storedOffsets returns the group's offsets for the topic. It queries a share group if share is
+// true, and a consumer group otherwise.
 func (g *Group) storedOffsets(ctx context.Context, share bool) (map[int32]storedOffset, error) {
 	offsets := map[int32]storedOffset{}
 	err := retry(ctx, func() error {

@@ -40,7 +40,7 @@ func List(ctx context.Context, c *client.Cluster) (Subscriptions, error) {
 		return nil, err
 	}
 	var consumers, shares []string
-	active := map[string][]string{} // by type
+	active := map[string][]string{} // group names by group type
 	for name, g := range groups {
 		if g.GroupType == shareType {
 			shares = append(shares, name)
@@ -80,9 +80,9 @@ func (s Subscriptions) addOffsets(ctx context.Context, admin *kadm.Client, consu
 	return failed
 }
 
-// addMembers adds the topics that the groups' members subscribe to. A group that is stuck on
-// its first message has no offsets. A share group needs no such lookup, because it gets its
-// offsets before its first assignment (KAF-F-57).
+// addMembers adds the topics that the groups' members subscribe to. That finds a group that is
+// stuck on its first message, and so has no offsets. A share group needs no such lookup, because
+// it gets its offsets before its first assignment (KAF-F-57).
 func (s Subscriptions) addMembers(ctx context.Context, admin *kadm.Client, groupsByType map[string][]string) error {
 	if names := groupsByType["classic"]; len(names) > 0 {
 		groups, err := admin.DescribeGroups(ctx, names...)

@@ -93,7 +93,7 @@ type chunk struct {
 	bytes   int           // the size of the response
 }
 
-// fetch reads about maxBytes of a partition, from one offset up to but not including another.
+// fetch reads about maxBytes of a partition, from the offset from up to but not including to.
 // The chunk's next offset is greater than from. Offsets that retention has deleted are skipped.
 func (l *topicLog) fetch(ctx context.Context, partition int32, from, to int64, maxBytes int32) (c chunk, err error) {
 	leader := l.topic.Leaders[partition]
@@ -191,8 +191,9 @@ type tally struct {
 }
 
 // countRecords counts the records in a range of a partition. Transaction markers, aborted
-// records and compacted records have offsets too, so it reads the start of the range. Without
-// the permission to read, the whole count is an estimate.
+// records and compacted records have offsets too, so the size of the range is only an upper
+// bound. countRecords therefore reads the first sampleBytes of the range, and estimates the
+// rest. Without the permission to read, the whole count is an estimate.
 func (l *topicLog) countRecords(ctx context.Context, partition int32, from, to int64) (t tally, _ error) {
 	for read := 0; from < to && (read < sampleBytes || t.records == 0 && read < 64*sampleBytes); {
 		c, err := l.fetch(ctx, partition, from, to, sampleBytes)

@@ -49,7 +49,7 @@ func (g *Group) newRemover(ctx context.Context) (*remover, error) {
 		return nil, err
 	}
 	for _, id := range g.partitionIDs() {
-		if n := g.parts[id].settled; n > 0 { // a redrive would resend them, and a delete would bring them back
+		if n := g.parts[id].settled; n > 0 { // a redrive would resend these acked records, and a delete would copy them as unacked
 			return nil, broker.Errorf(broker.ErrUnsupported, nil,
 				"%s %s: up to %d messages of partition %d are already acked, and Kafka doesn't report which (KAF-F-701); receive the others, or replay this group from its oldest listed message to make all of them unsettled",
 				removing, g.sub.Name(), n, id)

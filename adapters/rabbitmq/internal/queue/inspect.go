@@ -33,7 +33,8 @@ func (c *conn) backlog(ctx context.Context, e broker.Entity) (b broker.Backlog, 
 	if err != nil {
 		return b, err
 	}
-	// The retry queues come first, so that a message that returns meanwhile isn't missed.
+	// Count the retry queues first, so that a message that moves back to the subscription
+	// meanwhile isn't missed.
 	delayed, err := c.countDelayed(ctx, e.Subscription)
 	if err != nil {
 		return b, err
@@ -71,8 +72,8 @@ func (c *conn) lookUpInspected(ctx context.Context, e broker.Entity) (*declarati
 	return d, err
 }
 
-// stat returns the numbers of a queue's ready messages and consumers. If the response may be
-// the result of statTimeout, it repeats the request once.
+// stat returns the numbers of a queue's ready messages and consumers. If the node may have
+// reported zeros only because statTimeout passed, it repeats the request once.
 func (c *conn) stat(ctx context.Context, queue string) (amqp.Queue, error) {
 	var q amqp.Queue
 	err := c.withChannel(ctx, func(ch *amqp.Channel) (err error) {
@@ -97,8 +98,8 @@ type retrySearch struct {
 	found map[string]bool
 }
 
-// countDelayed counts the messages in a subscription's retry queues. It notices a retry queue
-// that another connection has created within retrySearchInterval.
+// countDelayed counts the messages in a subscription's retry queues. It can take up to
+// retrySearchInterval to notice a retry queue that another connection has created.
 func (c *conn) countDelayed(ctx context.Context, queue string) (int, error) {
 	v, _ := c.retrySearches.Load(queue)
 	last, _ := v.(retrySearch)

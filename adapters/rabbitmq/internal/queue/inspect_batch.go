@@ -54,8 +54,8 @@ func (s *queueScan) get(ctx context.Context, batch []amqp.Delivery) ([]amqp.Deli
 	return append(batch, *d), int(d.MessageCount), err
 }
 
-// consume fills batch up to want messages with a new consumer. If the consumer gets all that
-// its prefetch count allows, it stays open as s.consumer.
+// consume fills batch up to want messages with a new consumer. If the consumer reaches its
+// prefetch count, it is not cancelled yet, and its tag is stored in s.consumer.
 func (s *queueScan) consume(ctx context.Context, batch []amqp.Delivery, want int) ([]amqp.Delivery, error) {
 	tag, prefetch := "onceline-scan-"+strconv.Itoa(s.batches), want-len(batch)
 	in, err := callAsync(ctx, s.c.consume, func() (<-chan amqp.Delivery, error) {
@@ -80,7 +80,7 @@ func (s *queueScan) consume(ctx context.Context, batch []amqp.Delivery, want int
 			}
 			batch = append(batch, d)
 			idle.Reset(deliveryWait)
-		case <-idle.C: // the deliveries end with the response to the cancel
+		case <-idle.C: // cancel the consumer; the loop ends when the broker confirms that
 			if err := s.ack(ctx, nil); err != nil {
 				return batch, err
 			}
@@ -99,8 +99,8 @@ type scanCopies struct {
 	sender    *sender
 }
 
-// copyToEnd publishes copies of messages to the end of their queue, and returns the tags of
-// those whose copies are confirmed.
+// copyToEnd publishes copies of messages to the end of their queue, and returns the delivery
+// tags of the originals whose copies are confirmed.
 func (s *queueScan) copyToEnd(ctx context.Context, originals []*amqp.Delivery) (tags []uint64, err error) {
 	copies := &scanCopies{originals: originals, to: destination{key: s.entity.Subscription, single: true},
 		mark: s.id + " " + driver.FormatTime(time.Now()), sender: s.c.copier(destination{})}

@@ -11,8 +11,8 @@ import (
 	"github.com/onceline/onceline/broker/driver"
 )
 
-// Headers in which a dead-letter copy records its failure. No release delivers them to the
-// application.
+// Headers in which a dead-letter copy records its failure. No release of the adapter passes them
+// to the application.
 const (
 	headerFailedAt    = broker.ReservedPrefix + "failed-at"
 	headerFailedTopic = broker.ReservedPrefix + "failed-topic"
@@ -83,8 +83,8 @@ func passedRetryQueue(deaths []any) bool {
 	return false
 }
 
-// deriveTopic returns the topic of a queue that received d, which was published to the
-// destination to.
+// deriveTopic infers the topic of the queue that received d. to is the exchange and routing key
+// with which d was published.
 func deriveTopic(queue string, to destination, d *amqp.Delivery) string {
 	topic := topicOfGroup(queue)
 	exchange, _, _ := strings.Cut(topic, "/")

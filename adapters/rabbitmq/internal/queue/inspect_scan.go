@@ -22,8 +22,8 @@ import (
 // until it ends, and then requeues them.
 //
 // On a quorum queue, a requeue counts towards the delivery limit. That limit can't be known,
-// because a policy overrides even x-delivery-limit -1 (RMQ-F-700). So a scan publishes a
-// confirmed copy of each message that stays to the end of the queue, and acks the original.
+// because a policy overrides even x-delivery-limit -1 (RMQ-F-700). So to keep a message, a scan
+// publishes a copy to the end of the queue, waits for the confirm, and acks the original.
 
 const (
 	// headerScan holds the ID of the scan that made a copy, a space, and the time of the copy.
@@ -35,8 +35,9 @@ const (
 
 	// deliveryWait is how long a scan waits for a message that the queue has counted.
 	deliveryWait = 2 * time.Second
-	// A scan waits up to othersWait for other consumers to go before it begins, and up to
-	// releaseWait for the queue to forget the scan's own consumers.
+	// Before it begins, a scan waits up to othersWait for the queue's other consumers to close.
+	// At its end, it waits up to releaseWait until the queue no longer counts the scan's own
+	// consumers.
 	othersWait, releaseWait = 500 * time.Millisecond, 10 * time.Second
 )
 
@@ -47,9 +48,10 @@ type queueScan struct {
 	entity   broker.Entity
 	copies   bool // messages that stay are copied, not held
 	consumes bool // a consumer is safe on this queue; otherwise only basic.get is used
-	// If mayRefresh is set and the first batch has a redelivered message, the pass only copies,
-	// and sets refreshes. The copies have no failed deliveries, so they survive a crash in the
-	// next pass, which must hold them during Visit.
+	// mayRefresh allows a preliminary pass that resets the delivery counts. If the first batch
+	// has a redelivered message, the pass sets refreshes and only replaces each message with a
+	// copy. The next pass holds the copies during Visit, and a crash then can't take them over
+	// the delivery limit.
 	mayRefresh, refreshes bool
 
 	id        string
@@ -61,7 +63,7 @@ type queueScan struct {
 	batches   int
 	batchSize int
 	consumer  string   // the tag of the consumer that the current batch fills; "" if there is none
-	lateAcks  []uint64 // see settle
+	lateAcks  []uint64 // delivery tags of the first batch, whose acks are postponed; see settle
 	priority  bool     // a message had a priority
 	missed    string   // why messages may have been missed
 }
@@ -124,8 +126,9 @@ func (c *conn) scanQueue(ctx context.Context, e broker.Entity, scan broker.DeadL
 	return s.missed, err
 }
 
-// checkMayCopy checks that the node accepts a publish to the queue now, by rolling one back. A
-// scan that failed after taking its first batch would spend a delivery of those messages.
+// checkMayCopy checks that the node accepts a publish to the queue, by publishing in a
+// transaction and rolling it back. Without this check, a scan could fail after taking its first
+// batch, which would count as a delivery of those messages.
 func (c *conn) checkMayCopy(ctx context.Context, queue string) error {
 	bounded, cancel := context.WithTimeoutCause(ctx, config.RetryTimeout, errNoSession)
 	defer cancel()
@@ -148,7 +151,8 @@ func (c *conn) checkMayCopy(ctx context.Context, queue string) error {
 	return err
 }
 
-// run makes the pass. When it returns, the messages that stay are ready again.
+// run performs one pass over the queue. When it returns, the messages that were not removed are
+// ready for delivery again.
 func (s *queueScan) run(ctx context.Context) (err error) {
 	before, err := s.awaitConsumers(ctx, 0, othersWait)
 	if err != nil {
@@ -230,7 +234,7 @@ func (s *queueScan) handleBatch(ctx context.Context, batch []amqp.Delivery) erro
 		}
 		return s.Visit(messages, remove)
 	}
-	for i := range messages { // Visit owns the bodies, which are copied afterwards
+	for i := range messages { // Visit may change the bodies, and the originals are republished afterwards
 		messages[i].Body = slices.Clone(messages[i].Body)
 	}
 	visitErr := s.Visit(messages, remove)
@@ -261,8 +265,9 @@ func (s *queueScan) settle(ctx context.Context, batch []amqp.Delivery, remove []
 		acks = append(acks, copied...)
 	}
 	if !s.copies && s.batches == 1 && s.consumer != "" {
-		// A classic queue doesn't count cancelled consumers (RMQ-F-702). The first consumer
-		// stays, so that other scans notice this one. An ack would let it take more messages.
+		// Keep the first batch's consumer open, so that other scans notice this scan: a classic
+		// queue doesn't count cancelled consumers (RMQ-F-702). Postpone that batch's acks,
+		// because they would let the consumer take more messages.
 		s.lateAcks, s.consumer = acks, ""
 		return nil
 	}

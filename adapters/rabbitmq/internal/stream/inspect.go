@@ -110,18 +110,20 @@ func (c *conn) ListGroups(context.Context) ([]broker.Entity, error) {
 	return nil, broker.Errorf(broker.ErrUnsupported, nil, "list groups: the stream protocol can't list streams or stored offsets; name the topics and groups")
 }
 
-// turnWait is how long lockOffset waits for its turn after it has subscribed.
+// turnWait is how long lockOffset waits to become the active consumer after it has subscribed.
 const turnWait = 5 * time.Second
 
-// offsetLock is the right to change a subscription's stored offset. It is the turn of a
-// receiver that grants no credit, so from 3.11 on no other receiver is active (RMS-F-16).
+// offsetLock gives exclusive access to a subscription's stored offset. It holds a receiver that
+// is the single active consumer but requests no messages. From 3.11 on, no other receiver can be
+// active meanwhile (RMS-F-16).
 type offsetLock struct {
 	r    *receiver
 	link *link
 	next uint64 // the offset after the stored one
 }
 
-// lockOffset returns ErrConflict if another receiver of the subscription is active.
+// lockOffset acquires a subscription's offsetLock. It returns ErrConflict if another receiver of
+// the subscription is active.
 func (c *conn) lockOffset(ctx context.Context, stream, name string) (*offsetLock, error) {
 	r := c.newReceiver(stream, name, broker.Entity{}, broker.ReceiverOptions{})
 	lock := &offsetLock{r: r}
@@ -172,7 +174,8 @@ func (k *offsetLock) store(ctx context.Context, next uint64) error {
 	case current != k.next && current != 0: // the broker forgets an offset that retention has passed
 		return broker.Errorf(broker.ErrConflict, nil, "another receiver of %s has stored an offset; stop it first", k.r.name)
 	}
-	// For offset 0 this stores the highest number, which clients read as -1 (RMS-F-701).
+	// If next is 0, next-1 wraps around to the largest uint64, which clients read as -1
+	// (RMS-F-701).
 	frame := putFrame(nil, cmdStoreOffset, func(b []byte) []byte { return put64(k.r.putName(b), next-1) })
 	got, err := k.r.storedOffset(ctx, k.link, frame)
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// A logReader requests up to maxLogCredit chunks at a time, as far as they are likely to
-	// fit into logBytes.
+	// A logReader requests up to maxLogCredit chunks at a time, but only as many as are likely
+	// to fit into logBytes.
 	maxLogCredit, logBytes = 256, 4 << 20
 )
 
@@ -61,8 +61,8 @@ func (r *logReader) call(ctx context.Context, before []byte, key uint16, build f
 	return r.link.awaitResponse(ctx, q)
 }
 
-// nextOffset sends the frames in before, and returns the offset after the one that is stored
-// under a name, or 0.
+// nextOffset returns the offset after the consumer name's stored offset, or 0 if none is stored.
+// It sends the frames in before ahead of its query.
 func (r *logReader) nextOffset(ctx context.Context, before []byte, name string) (uint64, error) {
 	return parseStoredOffset(r.call(ctx, before, cmdQueryOffset, func(b []byte) []byte { return putStr(putStr(b, name), r.stream) }))
 }
@@ -70,8 +70,8 @@ func (r *logReader) nextOffset(ctx context.Context, before []byte, name string) 
 // errEnough ends a read without an error.
 var errEnough = errors.New("enough chunks were read")
 
-// read passes the chunks from an offset specification on to visit, until the log ends or visit
-// returns an error.
+// read calls visit for each chunk, until the log ends or visit returns an error. spec is the
+// encoded position at which to start.
 func (r *logReader) read(ctx context.Context, spec []byte, visit func(chunk) error) error {
 	if _, err := r.call(ctx, nil, cmdSubscribe, func(b []byte) []byte {
 		return putProps(put16(append(putStr(append(b, subscriptionID), r.stream), spec...), 0))
@@ -89,8 +89,9 @@ func (r *logReader) read(ctx context.Context, spec []byte, visit func(chunk) err
 	return err
 }
 
-// readSubscribed grants credit until some remains unused. The broker sends the chunks for a
-// credit before it responds to the next request (RMS-F-700).
+// readSubscribed requests chunks until the broker sends fewer than requested, which marks the
+// end of the log. That test is reliable, because the broker sends all requested chunks before it
+// responds to the next request (RMS-F-700).
 func (r *logReader) readSubscribed(ctx context.Context, visit func(chunk) error) error {
 	for credit := 1; ; {
 		grant := putFrame(nil, cmdCredit, func(b []byte) []byte { return put16(append(b, subscriptionID), uint16(credit)) })
@@ -115,8 +116,8 @@ func (r *logReader) readSubscribed(ctx context.Context, visit func(chunk) error)
 	}
 }
 
-// firstChunk returns the first chunk from an offset specification on. It has no messages if
-// the log ends before.
+// firstChunk returns the first chunk at or after the position spec. The chunk is empty if the
+// log ends before that position.
 func (r *logReader) firstChunk(ctx context.Context, spec []byte) (first chunk, err error) {
 	err = r.read(ctx, spec, func(ch chunk) error {
 		first = ch
@@ -125,7 +126,8 @@ func (r *logReader) firstChunk(ctx context.Context, spec []byte) (first chunk, e
 	return first, err
 }
 
-// unsettled returns the offsets from a name's stored offset to the end of the last message.
+// unsettled returns the range of offsets that the named consumer has not settled, from its
+// stored offset to the stream's last message.
 func (r *logReader) unsettled(ctx context.Context, name string) (offsetRange, error) {
 	from, err := r.nextOffset(ctx, nil, name)
 	if err != nil {

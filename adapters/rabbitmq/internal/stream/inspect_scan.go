@@ -12,11 +12,12 @@ import (
 	"github.com/onceline/onceline/broker/driver"
 )
 
-// A stream can't delete a message. To remove one, a scan appends the earlier messages that
-// stay to the stream again, and then stores the offset of the removed message.
+// A stream can't delete a message. To remove one, a scan moves the stored offset past it. It
+// first appends copies of any earlier messages that are to be kept.
 
-// headerFailedAt is the annotation in which such a copy keeps the time of the original's chunk.
-// Older releases would refuse to republish a message with a new reserved header.
+// headerFailedAt is the annotation in which a scan's copy of a message keeps the time at which
+// the original was stored. It is not a reserved header, because older releases refuse to
+// republish a message with a reserved header that they don't know.
 const headerFailedAt = annotationPrefix + "x-onceline-failed-at"
 
 // A scan ends a batch at scanBatch messages or scanBatchBytes bytes.
@@ -44,7 +45,7 @@ type streamScan struct {
 	lock     *offsetLock // nil without Removes
 	copier   *publisher  // nil until a message is copied
 	visited  uint64      // the offset after the last visited message
-	passed   int         // visited messages after the stored offset, all of which stay
+	passed   int         // the number of visited messages after the stored offset; all are kept
 	visitErr error
 }
 
