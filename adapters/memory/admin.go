@@ -56,19 +56,19 @@ func (c *conn) Ensure(_ context.Context, e broker.Entity) error {
 	b := c.b
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if err := c.ready("ensure", e.Topic); err != nil {
+	if err := c.readyLocked("ensure", e.Topic); err != nil {
 		return err
 	}
-	if err := b.checkSettings(e); err != nil {
+	if err := b.checkSettingsLocked(e); err != nil {
 		return err
 	}
 	defer b.armTimerLocked(b.beginLocked()) // the first subscription may get delayed messages
-	t := b.ensureTopic(e.Topic, e.Window, e.MaxBody)
+	t := b.ensureTopicLocked(e.Topic, e.Window, e.MaxBody)
 	if e.Subscription == "" {
 		return nil
 	}
 	if e.DeadLetter != "" {
-		b.ensureTopic(e.DeadLetter, 0, 0)
+		b.ensureTopicLocked(e.DeadLetter, 0, 0)
 	}
 	if b.subs[e.Subscription] != nil {
 		return nil
@@ -78,12 +78,12 @@ func (c *conn) Ensure(_ context.Context, e broker.Entity) error {
 	s := &subscription{b: b, topic: t, name: e.Subscription, lease: int64(d.lease), maxDeliveries: d.maxDeliveries,
 		deadLetter: e.DeadLetter, ordered: e.Ordered, lanes: map[string]*lane{}}
 	b.subs[s.name] = s
-	t.subscribe(s)
+	t.subscribeLocked(s)
 	return nil
 }
 
-// checkSettings compares the settings of e with the existing entity.
-func (b *Broker) checkSettings(e broker.Entity) error {
+// checkSettingsLocked compares the settings of e with the existing entity.
+func (b *Broker) checkSettingsLocked(e broker.Entity) error {
 	if t := b.topics[e.Topic]; t != nil {
 		what := "ensure topic " + e.Topic
 		if err := clash(what, "window", time.Duration(t.window), e.Window); err != nil {
@@ -113,7 +113,7 @@ func (b *Broker) checkSettings(e broker.Entity) error {
 	return broker.Errorf(broker.ErrConflict, nil, "%s: the dead-letter topic is %q, but %q is requested", what, s.deadLetter, e.DeadLetter)
 }
 
-func (b *Broker) ensureTopic(name string, window time.Duration, maxBody int) *topic {
+func (b *Broker) ensureTopicLocked(name string, window time.Duration, maxBody int) *topic {
 	t := b.topics[name]
 	if t == nil {
 		d := b.defaults
@@ -169,7 +169,7 @@ func (c *conn) Delete(_ context.Context, e broker.Entity) error {
 	b := c.b
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if err := c.ready("delete", e.Topic); err != nil {
+	if err := c.readyLocked("delete", e.Topic); err != nil {
 		return err
 	}
 	now := b.beginLocked()
@@ -177,19 +177,19 @@ func (c *conn) Delete(_ context.Context, e broker.Entity) error {
 	t := b.topics[e.Topic]
 	if e.Subscription != "" {
 		if s := b.subs[e.Subscription]; s != nil && s.topic == t {
-			b.deleteSubscription(s)
+			b.deleteSubscriptionLocked(s)
 		}
 		if e.Group == "" {
-			b.deleteUnused(t)
+			b.deleteUnusedLocked(t)
 		}
 		if e.DeadLetter != "" {
-			b.deleteUnused(b.topics[e.DeadLetter])
+			b.deleteUnusedLocked(b.topics[e.DeadLetter])
 		}
 		return nil
 	}
 	if t != nil {
 		for _, s := range slices.Clone(t.subs) {
-			b.deleteSubscription(s)
+			b.deleteSubscriptionLocked(s)
 		}
 		t.deleted = true
 		delete(b.topics, t.name)
@@ -197,12 +197,12 @@ func (c *conn) Delete(_ context.Context, e broker.Entity) error {
 	return nil
 }
 
-func (b *Broker) deleteSubscription(s *subscription) {
+func (b *Broker) deleteSubscriptionLocked(s *subscription) {
 	s.deleted = true
-	s.discard(func(*item) bool { return true })
+	s.discardLocked(func(*item) bool { return true })
 	s.topic.subs = slices.DeleteFunc(s.topic.subs, func(o *subscription) bool { return o == s })
 	delete(b.subs, s.name)
-	s.wakeAll()
+	s.wakeAllLocked()
 }
 
 // Purge removes all messages of a topic, including messages in flight. The topic
@@ -217,13 +217,13 @@ func (b *Broker) Purge(topic string) error {
 	if t == nil {
 		return broker.Errorf(broker.ErrNotFound, nil, "purge topic %s", topic)
 	}
-	t.lose(0, b.broken.dedupAfterPurge)
+	t.loseLocked(0, b.broken.dedupAfterPurge)
 	return nil
 }
 
-// deleteUnused deletes a topic that no subscription reads or dead-letters
+// deleteUnusedLocked deletes a topic that no subscription reads or dead-letters
 // to; t may be nil.
-func (b *Broker) deleteUnused(t *topic) {
+func (b *Broker) deleteUnusedLocked(t *topic) {
 	if t == nil || len(t.subs) > 0 {
 		return
 	}
@@ -236,9 +236,9 @@ func (b *Broker) deleteUnused(t *topic) {
 	delete(b.topics, t.name)
 }
 
-// wakeAll wakes all waiting receivers, so that they notice a deleted subscription or a
+// wakeAllLocked wakes all waiting receivers, so that they notice a deleted subscription or a
 // closed broker.
-func (s *subscription) wakeAll() {
+func (s *subscription) wakeAllLocked() {
 	for s.waiters.n > 0 {
 		s.waiters.pop().wake <- struct{}{}
 	}

@@ -81,10 +81,10 @@ func (b *Broker) Close() {
 	unname(b)
 	b.faults.disarm() // otherwise a Receive could keep retrying against a fault of a closed broker
 	for c := range b.conns {
-		c.cut()
+		c.cutLocked()
 	}
 	for _, s := range b.subs {
-		s.wakeAll()
+		s.wakeAllLocked()
 	}
 	b.topics, b.subs, b.due = nil, nil, nil
 }
@@ -101,7 +101,7 @@ func (b *Broker) Restart(keepState bool) {
 	b.goDown(func(t *topic) {
 		switch {
 		case !keepState || b.broken.durableState:
-			t.lose(0, true)
+			t.loseLocked(0, true)
 			t.next = 1
 		case b.broken.dedupAfterRestart:
 			t.seen, t.oldest, t.head = map[string]sighting{}, nil, 0
@@ -116,7 +116,7 @@ func (b *Broker) Restart(keepState bool) {
 func (b *Broker) Kill() {
 	b.goDown(func(t *topic) {
 		if b.broken.durableAck {
-			t.lose(t.synced, true)
+			t.loseLocked(t.synced, true)
 			t.next = t.synced
 		}
 	})
@@ -130,7 +130,7 @@ func (b *Broker) goDown(each func(*topic)) {
 	}
 	now := b.beginLocked()
 	for c := range b.conns {
-		c.cut()
+		c.cutLocked()
 	}
 	for _, t := range b.topics {
 		each(t)
@@ -185,17 +185,17 @@ func (b *Broker) beginLocked() int64 {
 				it.attempts--
 			}
 			if b.broken.keyOrderOverExpiry {
-				s.nextOf(it)
+				s.nextOfLocked(it)
 			}
-			s.release(it, 0, it.at)
+			s.releaseLocked(it, 0, it.at)
 			continue
 		}
 		isNew := it.state == scheduled
-		s.withdraw(it)
+		s.withdrawLocked(it)
 		if isNew {
-			s.admit(it)
+			s.admitLocked(it)
 		} else {
-			s.offer(it)
+			s.offerLocked(it)
 		}
 	}
 	return now

@@ -39,12 +39,12 @@ func (c *conn) OpenPublisher(_ context.Context, topic string, _ broker.Publisher
 	b := c.b
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if err := c.ready("open publisher", topic); err != nil {
+	if err := c.readyLocked("open publisher", topic); err != nil {
 		return nil, err
 	}
 	t := b.topics[topic]
 	if t == nil && b.broken.topicsCreated {
-		t = b.ensureTopic(topic, 0, 0)
+		t = b.ensureTopicLocked(topic, 0, 0)
 	}
 	if t == nil {
 		return nil, broker.Errorf(broker.ErrNotFound, nil, "topic %s", topic)
@@ -65,7 +65,7 @@ func (c *conn) OpenReceiver(_ context.Context, subscription string, o broker.Rec
 	b := c.b
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if err := c.ready("open receiver", subscription); err != nil {
+	if err := c.readyLocked("open receiver", subscription); err != nil {
 		return nil, err
 	}
 	if o.StartFrom != nil {
@@ -82,7 +82,7 @@ func (c *conn) OpenReceiver(_ context.Context, subscription string, o broker.Rec
 	return r, nil
 }
 
-func (c *conn) ready(what, name string) error {
+func (c *conn) readyLocked(what, name string) error {
 	if c.closed || c.b.closed {
 		return broker.Errorf(broker.ErrClosed, nil, "%s %s", what, name)
 	}
@@ -111,19 +111,19 @@ func (c *conn) Close(context.Context) error {
 	c.closed = true
 	now := b.beginLocked()
 	for r := range c.receivers {
-		r.shut(now)
+		r.shutLocked(now)
 	}
-	c.cut()
+	c.cutLocked()
 	delete(b.conns, c)
 	b.armTimerLocked(now)
 	return nil
 }
 
-// cut drops the link and invalidates the handles of the deliveries that arrived over it.
+// cutLocked drops the link and invalidates the handles of the deliveries that arrived over it.
 // Unsettled messages stay leased. cut then creates a new link, unless the connection or the
 // broker is closed. In that case it keeps the dropped link, so that later calls fail at once
 // instead of waiting.
-func (c *conn) cut() {
+func (c *conn) cutLocked() {
 	select {
 	case <-c.link.gone:
 		return
@@ -149,11 +149,11 @@ func (c *conn) connected() *link {
 	return c.link
 }
 
-// cutNow takes the broker's lock and calls cut.
+// cutNow takes the broker's lock and calls cutLocked.
 func (c *conn) cutNow() {
 	c.b.mu.Lock()
 	defer c.b.mu.Unlock()
-	c.cut()
+	c.cutLocked()
 }
 
 // silence simulates a response that never arrives. It blocks until ctx ends, the link is

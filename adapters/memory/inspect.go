@@ -18,7 +18,7 @@ func (c *conn) withSubscription(what, name string, f func(s *subscription, now i
 	b := c.b
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if err := c.ready(what, name); err != nil {
+	if err := c.readyLocked(what, name); err != nil {
 		return err
 	}
 	now := b.beginLocked()
@@ -36,7 +36,7 @@ func (c *conn) withSubscription(what, name string, f func(s *subscription, now i
 func (c *conn) Backlog(_ context.Context, e broker.Entity) (b broker.Backlog, err error) {
 	err = c.withSubscription("backlog of", e.Subscription, func(s *subscription, now int64) {
 		b.Waiting.Trust, b.InFlight.Trust, b.OldestAge.Trust = broker.Exact, broker.Exact, broker.Exact
-		for _, it := range s.items() {
+		for _, it := range s.itemsLocked() {
 			switch it.state {
 			case scheduled:
 				continue
@@ -59,7 +59,7 @@ const scanBatch = 256
 func (c *conn) ScanDeadLetters(ctx context.Context, e broker.Entity, scan broker.DeadLetterScan) error {
 	const what = "scan dead letters of"
 	var all []*item
-	if err := c.withSubscription(what, e.Subscription, func(s *subscription, _ int64) { all = s.items() }); err != nil {
+	if err := c.withSubscription(what, e.Subscription, func(s *subscription, _ int64) { all = s.itemsLocked() }); err != nil {
 		return err
 	}
 	slices.SortFunc(all, func(a, b *item) int { return cmp.Compare(a.cell.offset, b.cell.offset) })
@@ -82,7 +82,7 @@ func (c *conn) ScanDeadLetters(ctx context.Context, e broker.Entity, scan broker
 		err = c.withSubscription(what, e.Subscription, func(*subscription, int64) {
 			for i, it := range items {
 				if remove[i] && it.state != done {
-					it.sub.finish(it)
+					it.sub.finishLocked(it)
 				}
 			}
 		})
@@ -112,7 +112,7 @@ func (c *conn) Replay(_ context.Context, e broker.Entity, _ broker.ReplayOptions
 func (c *conn) ListGroups(context.Context) (groups []broker.Entity, err error) {
 	c.b.mu.Lock()
 	defer c.b.mu.Unlock()
-	if err := c.ready("list", "groups"); err != nil {
+	if err := c.readyLocked("list", "groups"); err != nil {
 		return nil, err
 	}
 	for _, t := range c.b.topics {

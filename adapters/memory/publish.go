@@ -70,7 +70,7 @@ func (b *Broker) publish(p *publisher, msgs []broker.Message, receipts []broker.
 			}
 		}
 	}
-	p.topic.append(msgs, receipts, p.scope, now, false)
+	p.topic.appendLocked(msgs, receipts, p.scope, now, false)
 	return b.broken.answerPublish(receipts)
 }
 
@@ -134,7 +134,7 @@ func (b *Broker) remember(p *publisher, msgs []broker.Message) bool {
 	}
 	now := b.beginLocked()
 	for i := range msgs {
-		if _, found := p.topic.sight(&msgs[i], p.scope, now); !found {
+		if _, found := p.topic.sightLocked(&msgs[i], p.scope, now); !found {
 			p.topic.next++
 		}
 	}

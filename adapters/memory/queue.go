@@ -84,9 +84,9 @@ type subscription struct {
 	ghosts  int // for WithoutCancelGiveBack: how many messages cancelled Receive calls will still take
 }
 
-// enqueue makes the item it the subscription's copy of the message c, and adds it to the
+// enqueueLocked makes the item it the subscription's copy of the message c, and adds it to the
 // subscription.
-func (s *subscription) enqueue(c *cell, it *item) {
+func (s *subscription) enqueueLocked(c *cell, it *item) {
 	it.cell, it.sub, it.place = c, s, nowhere
 	it.link.of = it
 	c.refs++
@@ -97,11 +97,11 @@ func (s *subscription) enqueue(c *cell, it *item) {
 		s.b.due.add(it, c.notBefore)
 		return
 	}
-	s.admit(it)
+	s.admitLocked(it)
 }
 
-// admit makes a new item ready, or queues it behind the earlier messages of its key.
-func (s *subscription) admit(it *item) {
+// admitLocked makes a new item ready, or queues it behind the earlier messages of its key.
+func (s *subscription) admitLocked(it *item) {
 	c := it.cell
 	if s.ordered && c.msg.Key != "" && !s.b.broken.keyOrderOverRedelivery && !s.b.broken.keyOrder {
 		if l := s.lanes[c.msg.Key]; l != nil {
@@ -110,12 +110,12 @@ func (s *subscription) admit(it *item) {
 			s.stats.waiting++
 			return
 		}
-		it.lane = s.newLane(c.msg.Key)
+		it.lane = s.newLaneLocked(c.msg.Key)
 	}
-	s.offer(it)
+	s.offerLocked(it)
 }
 
-func (s *subscription) newLane(key string) *lane {
+func (s *subscription) newLaneLocked(key string) *lane {
 	var l *lane
 	if n := len(s.spare); n > 0 {
 		l, s.spare = s.spare[n-1], s.spare[:n-1]
@@ -127,11 +127,11 @@ func (s *subscription) newLane(key string) *lane {
 	return l
 }
 
-// offer makes an item ready. The item must be in no list and not in the due heap.
-func (s *subscription) offer(it *item) {
+// offerLocked makes an item ready. The item must be in no list and not in the due heap.
+func (s *subscription) offerLocked(it *item) {
 	if s.ghosts > 0 {
 		s.ghosts--
-		s.hand(it, new(grant), nil, s.b.nano())
+		s.handLocked(it, new(grant), nil, s.b.nano())
 		return
 	}
 	it.state = ready
@@ -140,20 +140,20 @@ func (s *subscription) offer(it *item) {
 	} else {
 		s.ready.push(&it.link)
 	}
-	s.signal()
+	s.signalLocked()
 }
 
-// signal wakes the longest-waiting receiver if a message is ready. Every offer calls it.
+// signalLocked wakes the longest-waiting receiver if a message is ready. Every offer calls it.
 // A woken receiver that leaves without taking a message must call it again, or another
 // receiver would sleep while a message is ready.
-func (s *subscription) signal() {
+func (s *subscription) signalLocked() {
 	if s.ready.n > 0 && s.waiters.n > 0 {
 		s.waiters.pop().wake <- struct{}{}
 	}
 }
 
-// hand leases an item to r, or to no receiver if r is nil. The item must be in no list.
-func (s *subscription) hand(it *item, g *grant, r *receiver, now int64) {
+// handLocked leases an item to r, or to no receiver if r is nil. The item must be in no list.
+func (s *subscription) handLocked(it *item, g *grant, r *receiver, now int64) {
 	s.b.turn++
 	it.attempts++
 	it.turn, it.grant, it.state = s.b.turn, g, inFlight
@@ -162,11 +162,11 @@ func (s *subscription) hand(it *item, g *grant, r *receiver, now int64) {
 	if r != nil {
 		r.held.push(&it.link)
 	}
-	s.runLease(it, g.at, now)
+	s.runLeaseLocked(it, g.at, now)
 }
 
-// runLease schedules the expiry of an item's lease.
-func (s *subscription) runLease(it *item, at, now int64) {
+// runLeaseLocked schedules the expiry of an item's lease.
+func (s *subscription) runLeaseLocked(it *item, at, now int64) {
 	switch {
 	case s.b.broken.leaseExpiry:
 		return
@@ -180,20 +180,20 @@ func (s *subscription) runLease(it *item, at, now int64) {
 	}
 }
 
-// take leases up to n ready items to r.
-func (s *subscription) take(r *receiver, n int, now int64) []grant {
+// takeLocked leases up to n ready items to r.
+func (s *subscription) takeLocked(r *receiver, n int, now int64) []grant {
 	if n = min(n, s.ready.n); n == 0 {
 		return nil
 	}
 	grants := make([]grant, n)
 	for i := range grants {
-		s.hand(s.ready.pop(), &grants[i], r, now)
+		s.handLocked(s.ready.pop(), &grants[i], r, now)
 	}
 	return grants
 }
 
-// withdraw removes an item from its list and from the due heap, and ends its lease.
-func (s *subscription) withdraw(it *item) {
+// withdrawLocked removes an item from its list and from the due heap, and ends its lease.
+func (s *subscription) withdrawLocked(it *item) {
 	switch it.state {
 	case waiting:
 		s.stats.waiting--
@@ -207,20 +207,20 @@ func (s *subscription) withdraw(it *item) {
 	s.b.due.remove(it)
 }
 
-// release makes an in-flight or delayed item ready again after delay. An item that has
+// releaseLocked makes an in-flight or delayed item ready again after delay. An item that has
 // reached MaxDeliveries is dead-lettered or parked instead.
-func (s *subscription) release(it *item, delay, now int64) {
-	s.withdraw(it)
+func (s *subscription) releaseLocked(it *item, delay, now int64) {
+	s.withdrawLocked(it)
 	switch {
 	case s.maxDeliveries > 0 && it.attempts >= s.maxDeliveries:
-		s.exhaust(it, now)
+		s.exhaustLocked(it, now)
 	case delay > 0:
 		s.b.turn++
 		it.turn, it.state = s.b.turn, delayed
 		s.stats.delayed++
 		s.b.due.add(it, later(now, delay))
 	default:
-		s.offer(it)
+		s.offerLocked(it)
 	}
 }
 
@@ -228,21 +228,21 @@ func (s *subscription) release(it *item, delay, now int64) {
 // Entity.MaxDeliveries times without an ack.
 const ReasonMaxDeliveries = "max-deliveries"
 
-// exhaust dead-letters an item that has reached MaxDeliveries. If that fails, it parks the
+// exhaustLocked dead-letters an item that has reached MaxDeliveries. If that fails, it parks the
 // item: the item stays in the subscription but is never delivered again. The item must be in
 // no list and not in the due heap.
-func (s *subscription) exhaust(it *item, now int64) {
-	if s.b.broken.deadLetterKept || s.storeDeadLetter(it, ReasonMaxDeliveries, now) != nil {
+func (s *subscription) exhaustLocked(it *item, now int64) {
+	if s.b.broken.deadLetterKept || s.storeDeadLetterLocked(it, ReasonMaxDeliveries, now) != nil {
 		it.state = parked
 		s.parked.push(&it.link)
-		s.nextOf(it)
+		s.nextOfLocked(it)
 		return
 	}
-	s.finish(it)
+	s.finishLocked(it)
 }
 
-// storeDeadLetter stores the dead-letter copy of an item. It leaves the item itself alone.
-func (s *subscription) storeDeadLetter(it *item, reason string, now int64) error {
+// storeDeadLetterLocked stores the dead-letter copy of an item. It leaves the item itself alone.
+func (s *subscription) storeDeadLetterLocked(it *item, reason string, now int64) error {
 	if s.deadLetter == "" {
 		return broker.Errorf(broker.ErrUnsupported, nil, "subscription %s has no dead-letter topic", s.name)
 	}
@@ -251,20 +251,20 @@ func (s *subscription) storeDeadLetter(it *item, reason string, now int64) error
 		return broker.Errorf(broker.ErrNotFound, nil, "dead-letter topic %s of subscription %s", s.deadLetter, s.name)
 	}
 	if !s.b.broken.deadLetter {
-		t.storeDeadLetter(s, it, reason, now)
+		t.storeDeadLetterLocked(s, it, reason, now)
 	}
 	return nil
 }
 
-// finish removes an item permanently, whatever its state.
-func (s *subscription) finish(it *item) {
+// finishLocked removes an item permanently, whatever its state.
+func (s *subscription) finishLocked(it *item) {
 	wasWaiting := it.state == waiting
-	s.withdraw(it)
+	s.withdrawLocked(it)
 	it.state = done
 	if wasWaiting {
 		it.lane = nil
 	} else {
-		s.nextOf(it)
+		s.nextOfLocked(it)
 	}
 	c := it.cell
 	if c.refs--; c.refs == 0 {
@@ -277,8 +277,8 @@ func (s *subscription) finish(it *item) {
 	}
 }
 
-// nextOf unblocks the next message that has the same key as the item.
-func (s *subscription) nextOf(it *item) {
+// nextOfLocked unblocks the next message that has the same key as the item.
+func (s *subscription) nextOfLocked(it *item) {
 	l := it.lane
 	if l == nil {
 		return
@@ -286,7 +286,7 @@ func (s *subscription) nextOf(it *item) {
 	it.lane = nil
 	if l.waiting.n > 0 {
 		s.stats.waiting--
-		s.offer(l.waiting.pop())
+		s.offerLocked(l.waiting.pop())
 		return
 	}
 	delete(s.lanes, l.key)
@@ -295,19 +295,19 @@ func (s *subscription) nextOf(it *item) {
 	}
 }
 
-// discard removes every item for which lose returns true, as a crash or a deletion does.
-func (s *subscription) discard(lose func(*item) bool) {
-	for _, it := range s.items() {
+// discardLocked removes every item for which lose returns true, as a crash or a deletion does.
+func (s *subscription) discardLocked(lose func(*item) bool) {
+	for _, it := range s.itemsLocked() {
 		if lose(it) {
-			s.finish(it)
+			s.finishLocked(it)
 		}
 	}
 }
 
-// items returns the unfinished items. Those that are blocked by an earlier message of their
+// itemsLocked returns the unfinished items. Those that are blocked by an earlier message of their
 // key come first. A caller that finishes the items in this order therefore doesn't unblock
 // any of them.
-func (s *subscription) items() (all []*item) {
+func (s *subscription) itemsLocked() (all []*item) {
 	collect := func(l *list[*item]) {
 		for e := l.head; e != nil; e = e.next {
 			all = append(all, e.of)

@@ -13,7 +13,7 @@ type receiver struct {
 	driver.Monitor
 	c    *conn
 	name string
-	done chan struct{} // closed by shut
+	done chan struct{} // closed by shutLocked
 	wake chan struct{} // is signalled when the receiver is removed from the subscription's waiters
 
 	// Guarded by the broker's lock.
@@ -88,7 +88,7 @@ func (r *receiver) pull(max int, out *driver.Batch) (int, error) {
 	b := r.c.b
 	b.mu.Lock()
 	if b.closed || r.closed {
-		r.sub.signal() // in case r was woken and takes nothing
+		r.sub.signalLocked() // in case r was woken and takes nothing
 		b.mu.Unlock()
 		return 0, broker.Errorf(broker.ErrClosed, nil, "receive from %s", r.name)
 	}
@@ -103,13 +103,13 @@ func (r *receiver) pull(max int, out *driver.Batch) (int, error) {
 	}
 	var grants []grant
 	for {
-		grants = r.sub.take(r, max, now)
+		grants = r.sub.takeLocked(r, max, now)
 		if len(grants) == 0 {
 			r.sub.waiters.push(&r.wait)
 			break
 		}
 		if b.broken.prefetch {
-			r.sub.take(r, 5, now)
+			r.sub.takeLocked(r, 5, now)
 		}
 		i := b.faults.strike(Receive, response, r.name, r.sub.topic.name)
 		if i == nil {
@@ -151,7 +151,7 @@ func (r *receiver) fill(out *driver.Batch, grants []grant) {
 		t.Epoch, t.Tag, t.Ref = r.epoch, g.number, g
 		if r.c.b.broken.ackOnDelivery {
 			g.settled = true
-			r.sub.finish(g.item)
+			r.sub.finishLocked(g.item)
 		}
 	}
 }
@@ -170,7 +170,7 @@ func (r *receiver) stepOut(ghosts int) {
 	if b.broken.cancelGiveBack && !r.sub.deleted {
 		r.sub.ghosts += ghosts
 	}
-	r.sub.signal()
+	r.sub.signalLocked()
 }
 
 // applyFault applies the fault i to a pull. If arrived is false and err is nil, the caller
@@ -227,13 +227,13 @@ func (r *receiver) Close(context.Context) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := b.beginLocked()
-	r.shut(now)
+	r.shutLocked(now)
 	delete(r.c.receivers, r)
 	b.armTimerLocked(now)
 	return nil
 }
 
-func (r *receiver) shut(now int64) {
+func (r *receiver) shutLocked(now int64) {
 	if r.closed {
 		return
 	}
@@ -249,6 +249,6 @@ func (r *receiver) shut(now int64) {
 			it.link.leave()
 			continue
 		}
-		it.sub.release(it, 0, now)
+		it.sub.releaseLocked(it, 0, now)
 	}
 }

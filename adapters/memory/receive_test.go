@@ -125,7 +125,7 @@ func TestReceiveEndsWithItsContext(t *testing.T) {
 func TestWokenReceiverThatLeavesPassesItOn(t *testing.T) {
 	store := func(x *bench, id string) {
 		var receipt [1]broker.Receipt
-		x.b.topics["orders"].append([]broker.Message{message(id)}, receipt[:], "", x.b.nano(), true)
+		x.b.topics["orders"].appendLocked([]broker.Message{message(id)}, receipt[:], "", x.b.nano(), true)
 	}
 	// Under the lock the receiver can't leave the line in between.
 	for name, leave := range map[string]func(x *bench, cancel func(), id string){
@@ -135,7 +135,7 @@ func TestWokenReceiverThatLeavesPassesItOn(t *testing.T) {
 			store(x, id)
 			d, _ := driver.Unwrap(x.conn)
 			for r := range d.(*conn).receivers {
-				r.shut(x.b.nano())
+				r.shutLocked(x.b.nano())
 			}
 		},
 	} {

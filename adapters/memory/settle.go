@@ -55,7 +55,7 @@ func (r *receiver) settle(ops []driver.Op) (applied bool) {
 	now := b.beginLocked()
 	for i := range ops {
 		op := &ops[i]
-		op.Settlement.Outcome, op.Untouched = b.settle(op.Token.Ref.(*grant), op.Settlement, now)
+		op.Settlement.Outcome, op.Untouched = b.settleLocked(op.Token.Ref.(*grant), op.Settlement, now)
 		applied = applied || op.Settlement.Outcome.State == broker.Confirmed
 		b.broken.answerSettle(op)
 	}
@@ -71,9 +71,9 @@ func untouched(op *driver.Op, err error) {
 
 func describe(s *broker.Settlement) string { return fmt.Sprintf("%s %q", s.Action, s.Delivery.ID) }
 
-// settle applies one settlement to the delivery g. untouched is true if the action failed and
+// settleLocked applies one settlement to the delivery g. untouched is true if the action failed and
 // left the delivery unsettled.
-func (b *Broker) settle(g *grant, s *broker.Settlement, now int64) (o broker.Outcome, untouched bool) {
+func (b *Broker) settleLocked(g *grant, s *broker.Settlement, now int64) (o broker.Outcome, untouched bool) {
 	it := g.item
 	sub := it.sub
 	switch {
@@ -95,26 +95,26 @@ func (b *Broker) settle(g *grant, s *broker.Settlement, now int64) (o broker.Out
 	}
 	switch s.Action {
 	case broker.Extend:
-		return b.extend(g, s.Delay, now), false
+		return b.extendLocked(g, s.Delay, now), false
 	case broker.DeadLetter:
-		if err := sub.storeDeadLetter(it, s.Reason, now); err != nil {
+		if err := sub.storeDeadLetterLocked(it, s.Reason, now); err != nil {
 			return broker.Outcome{Err: fmt.Errorf("%s: %w", describe(s), err)}, true
 		}
-		sub.finish(it)
+		sub.finishLocked(it)
 	case broker.Ack:
 		if !b.broken.finalSettle {
-			sub.finish(it)
+			sub.finishLocked(it)
 		}
 	case broker.Nack:
-		sub.release(it, b.broken.nackDelay(int64(s.Delay)), now)
+		sub.releaseLocked(it, b.broken.nackDelay(int64(s.Delay)), now)
 	}
 	g.settled, g.action = true, s.Action
 	return broker.Outcome{State: broker.Confirmed}, false
 }
 
-// extend sets a lease to expire d from now. If d is zero, it uses the subscription's
+// extendLocked sets a lease to expire d from now. If d is zero, it uses the subscription's
 // lease.
-func (b *Broker) extend(g *grant, d time.Duration, now int64) broker.Outcome {
+func (b *Broker) extendLocked(g *grant, d time.Duration, now int64) broker.Outcome {
 	it := g.item
 	at := later(now, it.sub.lease)
 	if d > 0 {
@@ -122,7 +122,7 @@ func (b *Broker) extend(g *grant, d time.Duration, now int64) broker.Outcome {
 	}
 	g.at = at
 	if !b.broken.extend && it.state == inFlight {
-		it.sub.runLease(it, at, now)
+		it.sub.runLeaseLocked(it, at, now)
 	}
 	return broker.Outcome{State: broker.Confirmed, Lease: time.Unix(0, at)}
 }

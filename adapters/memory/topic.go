@@ -83,8 +83,8 @@ func (t *topic) dedupWindow() int64 {
 	return t.window
 }
 
-// forget drops the IDs whose window is over.
-func (t *topic) forget(now int64) {
+// forgetLocked drops the IDs whose window is over.
+func (t *topic) forgetLocked(now int64) {
 	memory := t.dedupWindow()
 	for t.head < len(t.oldest) && later(t.oldest[t.head].at, memory) <= now {
 		r := &t.oldest[t.head]
@@ -101,9 +101,9 @@ func (t *topic) forget(now int64) {
 	}
 }
 
-// sight looks up a message's dedup key. If the key is new, sight records it with the next
+// sightLocked looks up a message's dedup key. If the key is new, sight records it with the next
 // offset.
-func (t *topic) sight(m *broker.Message, scope string, now int64) (known sighting, found bool) {
+func (t *topic) sightLocked(m *broker.Message, scope string, now int64) (known sighting, found bool) {
 	if t.b.broken.dedup {
 		return sighting{}, false
 	}
@@ -125,7 +125,7 @@ func (t *topic) sight(m *broker.Message, scope string, now int64) (known sightin
 	}
 	if t.b.broken.dedupAcrossTopics {
 		for _, other := range t.b.topics {
-			other.forget(now)
+			other.forgetLocked(now)
 			if known, found = other.seen[key]; found {
 				return known, true
 			}
@@ -146,10 +146,10 @@ func (t *topic) sight(m *broker.Message, scope string, now int64) (known sightin
 
 var bodySeed = maphash.MakeSeed()
 
-// append stores each message independently and fills in its receipt. If trusted is true,
+// appendLocked stores each message independently and fills in its receipt. If trusted is true,
 // it skips validation.
-func (t *topic) append(msgs []broker.Message, receipts []broker.Receipt, scope string, now int64, trusted bool) {
-	t.forget(now)
+func (t *topic) appendLocked(msgs []broker.Message, receipts []broker.Receipt, scope string, now int64, trusted bool) {
+	t.forgetLocked(now)
 	var cells []cell // the chunk being filled
 	bodies, headers := arenasFor(msgs)
 	first := t.next
@@ -161,7 +161,7 @@ func (t *topic) append(msgs []broker.Message, receipts []broker.Receipt, scope s
 				continue
 			}
 		}
-		if known, found := t.sight(m, scope, now); found && !(t.b.broken.dedupWithinBatch && known.offset >= first) {
+		if known, found := t.sightLocked(m, scope, now); found && !(t.b.broken.dedupWithinBatch && known.offset >= first) {
 			receipts[i] = broker.Receipt{Verdict: broker.Duplicate, Position: broker.Position{Offset: known.offset}}
 			if t.b.broken.otherBodyRefused && known.body != maphash.Bytes(bodySeed, m.Body) {
 				receipts[i] = broker.Receipt{Verdict: broker.Refused,
@@ -170,7 +170,7 @@ func (t *topic) append(msgs []broker.Message, receipts []broker.Receipt, scope s
 			continue
 		}
 		if len(cells) == cap(cells) {
-			t.copyOut(cells)
+			t.copyOutLocked(cells)
 			cells = make([]cell, 0, min(len(msgs)-i, chunk))
 		}
 		cells = append(cells, cell{msg: *m, offset: t.next, storedAt: now})
@@ -184,16 +184,16 @@ func (t *topic) append(msgs []broker.Message, receipts []broker.Receipt, scope s
 		receipts[i] = broker.Receipt{Verdict: broker.Stored, Position: broker.Position{Offset: t.next}}
 		t.next++
 	}
-	t.copyOut(cells)
+	t.copyOutLocked(cells)
 }
 
 // chunk is how many messages are allocated together. One remaining message keeps its
 // whole chunk in memory, except for the other messages' bodies.
 const chunk = 64
 
-// copyOut adds an item for each of the cells to every subscription. If there is no
+// copyOutLocked adds an item for each of the cells to every subscription. If there is no
 // subscription, it keeps the messages in t.unread.
-func (t *topic) copyOut(cells []cell) {
+func (t *topic) copyOutLocked(cells []cell) {
 	if len(t.subs) == 0 {
 		if t.b.broken.backlog {
 			return
@@ -208,35 +208,35 @@ func (t *topic) copyOut(cells []cell) {
 	for n, s := range t.subs {
 		if n == 0 {
 			for i := range cells {
-				s.enqueue(&cells[i], &cells[i].first)
+				s.enqueueLocked(&cells[i], &cells[i].first)
 			}
 			continue
 		}
 		items := make([]item, len(cells))
 		for i := range cells {
-			s.enqueue(&cells[i], &items[i])
+			s.enqueueLocked(&cells[i], &items[i])
 		}
 	}
 }
 
-// subscribe adds a subscription. The first subscription receives the messages that were
+// subscribeLocked adds a subscription. The first subscription receives the messages that were
 // published before it existed.
-func (t *topic) subscribe(s *subscription) {
+func (t *topic) subscribeLocked(s *subscription) {
 	t.subs = append(t.subs, s)
 	for t.unread.n > 0 {
 		it := t.unread.pop()
-		s.enqueue(it.cell, it)
+		s.enqueueLocked(it.cell, it)
 	}
 }
 
-// storeDeadLetter stores the dead-letter copy of an item of s. The copy keeps the ID, Copy, key,
+// storeDeadLetterLocked stores the dead-letter copy of an item of s. The copy keeps the ID, Copy, key,
 // body and headers, and gains three headers: reason, source and attempts.
 //
 // The copy's dedup scope is its own offset, so it is never dropped as a duplicate. That can't
 // dead-letter a message twice, because the original item is removed under the same lock. An
 // earlier dead-lettered message with the same ID must therefore come from a different stored
 // message.
-func (t *topic) storeDeadLetter(s *subscription, it *item, reason string, now int64) {
+func (t *topic) storeDeadLetterLocked(s *subscription, it *item, reason string, now int64) {
 	m := it.cell.msg
 	headers := driver.Unmarked(append(make(broker.Headers, 0, len(m.Headers)+3), m.Headers...))
 	if !t.b.broken.deadLetterReason {
@@ -248,14 +248,14 @@ func (t *topic) storeDeadLetter(s *subscription, it *item, reason string, now in
 	}
 	m.Headers = headers
 	var receipt [1]broker.Receipt
-	t.append([]broker.Message{m}, receipt[:], "letter "+strconv.FormatUint(t.next, 10), now, true)
+	t.appendLocked([]broker.Message{m}, receipt[:], "letter "+strconv.FormatUint(t.next, 10), now, true)
 }
 
-// lose discards the messages whose offset is at least from, in every subscription and in
+// loseLocked discards the messages whose offset is at least from, in every subscription and in
 // the unread list. If ids is true, it also forgets their dedup IDs.
-func (t *topic) lose(from uint64, ids bool) {
+func (t *topic) loseLocked(from uint64, ids bool) {
 	for _, s := range t.subs {
-		s.discard(func(it *item) bool { return it.cell.offset >= from })
+		s.discardLocked(func(it *item) bool { return it.cell.offset >= from })
 	}
 	for e := t.unread.head; e != nil; {
 		next := e.next

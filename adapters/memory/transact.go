@@ -21,7 +21,7 @@ type holder struct {
 // keptEnds is how many transaction outcomes the broker remembers for one ID.
 const keptEnds = 1000
 
-func (h *holder) end(number uint64, committed bool) {
+func (h *holder) endLocked(number uint64, committed bool) {
 	delete(h.prepared, number)
 	h.ended[number] = committed
 	delete(h.ended, number-keptEnds)
@@ -41,7 +41,7 @@ func (c *conn) OpenTransactor(_ context.Context, id string, o broker.TransactorO
 	b := c.b
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if err := c.ready("open transactor", id); err != nil {
+	if err := c.readyLocked("open transactor", id); err != nil {
 		return nil, err
 	}
 	if o.Timeout != 0 {
@@ -55,7 +55,7 @@ func (c *conn) OpenTransactor(_ context.Context, id string, o broker.TransactorO
 	h.epoch++
 	now := b.beginLocked()
 	for _, x := range h.prepared {
-		x.undo(now)
+		x.undoLocked(now)
 	}
 	b.armTimerLocked(now)
 	return &transactor{c: c, id: id, epoch: h.epoch, done: make(chan struct{})}, nil
@@ -73,7 +73,7 @@ func (t *transactor) Begin(context.Context) (driver.Transaction, error) {
 	b := t.c.b
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if err := t.c.ready("begin on", t.id); err != nil {
+	if err := t.c.readyLocked("begin on", t.id); err != nil {
 		return nil, err
 	}
 	h := b.holders[t.id]
@@ -150,7 +150,7 @@ func (c *conn) RecoverTransaction(_ context.Context, token []byte, commit bool) 
 	b := c.b
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if err := c.ready("recover transaction of", id); err != nil {
+	if err := c.readyLocked("recover transaction of", id); err != nil {
 		return broker.Outcome{Err: err}
 	}
 	what := fmt.Sprintf("recover transaction %d of %s", number, id)
@@ -162,9 +162,9 @@ func (c *conn) RecoverTransaction(_ context.Context, token []byte, commit bool) 
 		now := b.beginLocked()
 		defer b.armTimerLocked(now)
 		if commit {
-			return x.apply(what, now)
+			return x.applyLocked(what, now)
 		}
-		x.undo(now)
+		x.undoLocked(now)
 	}
 	committed, known := h.ended[number]
 	switch {

@@ -53,7 +53,7 @@ func (x *transaction) Prepare(context.Context) ([]byte, error) {
 	b := x.t.c.b
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if err := x.dead(); err != nil {
+	if err := x.deadLocked(); err != nil {
 		return nil, err
 	}
 	x.prepared = true
@@ -61,9 +61,9 @@ func (x *transaction) Prepare(context.Context) ([]byte, error) {
 	return x.token(), nil
 }
 
-// dead returns an error if the broker is closed, the transactor is fenced, or the
+// deadLocked returns an error if the broker is closed, the transactor is fenced, or the
 // connection was cut before Prepare.
-func (x *transaction) dead() error {
+func (x *transaction) deadLocked() error {
 	c := x.t.c
 	switch {
 	case c.b.closed:
@@ -120,47 +120,47 @@ func (x *transaction) commit(what string) broker.Outcome {
 	}
 	now := b.beginLocked()
 	defer b.armTimerLocked(now)
-	return x.apply(what, now)
+	return x.applyLocked(what, now)
 }
 
-// apply commits the whole transaction, or rolls it back if it can't be committed.
-func (x *transaction) apply(what string, now int64) broker.Outcome {
+// applyLocked commits the whole transaction, or rolls it back if it can't be committed.
+func (x *transaction) applyLocked(what string, now int64) broker.Outcome {
 	b := x.t.c.b
 	h := b.holders[x.t.id]
 	if committed, known := h.ended[x.number]; known {
 		if committed {
 			return broker.Outcome{State: broker.Confirmed}
 		}
-		err := x.dead()
+		err := x.deadLocked()
 		if err == nil {
 			err = broker.ErrAborted
 		}
 		return broker.Outcome{State: broker.LeaseLost, Err: fmt.Errorf("%s: %w", what, err)}
 	}
-	if err := x.obstacle(); err != nil {
-		x.undo(now)
+	if err := x.obstacleLocked(); err != nil {
+		x.undoLocked(now)
 		return broker.Outcome{State: broker.LeaseLost, Err: fmt.Errorf("%s: %w", what, err)}
 	}
 	for i := range x.out {
 		var receipt [1]broker.Receipt
-		b.topics[x.out[i].topic].append([]broker.Message{x.out[i].msg}, receipt[:], "", now, true)
+		b.topics[x.out[i].topic].appendLocked([]broker.Message{x.out[i].msg}, receipt[:], "", now, true)
 	}
 	for _, in := range x.in {
 		it := in.grant.item
 		if in.action == broker.DeadLetter {
-			_ = it.sub.storeDeadLetter(it, in.reason, now) // obstacle has checked that the topic exists
+			_ = it.sub.storeDeadLetterLocked(it, in.reason, now) // obstacle has checked that the topic exists
 		}
-		it.sub.finish(it)
+		it.sub.finishLocked(it)
 		in.grant.settled, in.grant.action = true, in.action
 	}
-	h.end(x.number, true)
-	x.forget()
+	h.endLocked(x.number, true)
+	x.forgetLocked()
 	return broker.Outcome{State: broker.Confirmed}
 }
 
-// obstacle returns the error that prevents the commit, or nil.
-func (x *transaction) obstacle() error {
-	if err := x.dead(); err != nil && !x.prepared {
+// obstacleLocked returns the error that prevents the commit, or nil.
+func (x *transaction) obstacleLocked() error {
+	if err := x.deadLocked(); err != nil && !x.prepared {
 		return err
 	}
 	b := x.t.c.b
@@ -181,21 +181,21 @@ func (x *transaction) obstacle() error {
 	return nil
 }
 
-// undo aborts the transaction and releases its input messages, in the order in which they
+// undoLocked aborts the transaction and releases its input messages, in the order in which they
 // were settled.
-func (x *transaction) undo(now int64) {
-	x.t.c.b.holders[x.t.id].end(x.number, false)
+func (x *transaction) undoLocked(now int64) {
+	x.t.c.b.holders[x.t.id].endLocked(x.number, false)
 	for _, in := range x.in {
 		g := in.grant
 		g.joined = false
 		if g.item.grant == g && !g.settled {
-			g.item.sub.release(g.item, 0, now)
+			g.item.sub.releaseLocked(g.item, 0, now)
 		}
 	}
-	x.forget()
+	x.forgetLocked()
 }
 
-func (x *transaction) forget() {
+func (x *transaction) forgetLocked() {
 	x.out, x.in = nil, nil
 	if x.t.open == x {
 		x.t.open = nil
@@ -218,7 +218,7 @@ func (x *transaction) Abort(context.Context) error {
 	}
 	now := b.beginLocked()
 	if _, known := b.holders[x.t.id].ended[x.number]; !known {
-		x.undo(now)
+		x.undoLocked(now)
 	}
 	b.armTimerLocked(now)
 	return nil
