@@ -82,5 +82,5 @@ func ExampleNamed() {
 	fmt.Println(err)
 	// Output:
 	// <nil>
-	// open mem://shop: lease is 5s, requested 6s: conflict
+	// open mem://shop: lease is 5s, but 6s is requested: conflict
 }

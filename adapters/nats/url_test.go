@@ -81,7 +81,7 @@ func TestURL(t *testing.T) {
 		"nats://a?max-ack-pending=0":                       `"max-ack-pending"`,
 		"nats://a?max-in-flight=0":                         `"max-in-flight"`,
 		"nats://a?cert=" + file:                            "must be set together",
-		"nats://localhost?creds=" + file + "&nkey=" + seed: "exclude",
+		"nats://localhost?creds=" + file + "&nkey=" + seed: "not both",
 		"nats://a?nkey=" + file:                            `"nkey"`,
 		"nats://a?ca=" + filepath.Join(dir, "none"):        `"ca"`,
 		"nats://a/s3cret":                                  "path",
