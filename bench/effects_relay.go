@@ -82,10 +82,23 @@ func (t *effectTrial) fillOutbox(ctx context.Context, first, n, keys int, notBef
 	return nil
 }
 
+// fillDelayed adds n rows that are due in three days to an empty outbox. It adds a thousand through
+// the outbox and copies them with SQL, which is several times faster.
+func (t *effectTrial) fillDelayed(ctx context.Context, first, n, keys int) error {
+	const columns = "topic, lane, hash, at, id, key, meta, body, due, added"
+	originals := min(n, 1000)
+	if err := t.fillOutbox(ctx, first, originals, keys, time.Now().Add(72*time.Hour)); err != nil {
+		return err
+	}
+	_, err := t.pool.Exec(ctx, "INSERT INTO onceline_outbox ("+columns+") SELECT "+columns+
+		" FROM generate_series(1, $1::int) i JOIN onceline_outbox ON seq = i % 1000 + 1", n-originals)
+	return err
+}
+
 func (l relayLoad) onceline(ctx context.Context, t *effectTrial) (float64, error) {
 	n := t.count(relayBacklog)
 	loops, sent, err := t.relays(ctx)
-	err = errors.Join(err, t.fillOutbox(ctx, n, l.delayedRows(t), l.keys, time.Now().Add(72*time.Hour)), t.fillOutbox(ctx, 0, n, l.keys, time.Time{}))
+	err = errors.Join(err, t.fillDelayed(ctx, n, l.delayedRows(t), l.keys), t.fillOutbox(ctx, 0, n, l.keys, time.Time{}))
 	if err == nil {
 		_, err = t.pool.Exec(ctx, "VACUUM ANALYZE onceline_outbox")
 	}
