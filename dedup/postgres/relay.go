@@ -79,8 +79,12 @@ type outboxTurn struct {
 // The idle timeout is slightly longer than send may take, so a frozen relay loses its lanes. The
 // other settings restrict the planner to ordered index scans. An outbox is usually empty when it
 // is analyzed, and a plan made for an empty table would read a whole backlog in every turn.
+//
+// The plans therefore don't depend on the arguments, so a generic plan is used from the start.
+// Otherwise the server would plan the first five turns of each pooled connection separately, which
+// takes longer than reading a small batch.
 func turnSettingsSQL(idle string) string {
-	list := "set_config('idle_in_transaction_session_timeout', " + idle + ", true)"
+	list := "set_config('idle_in_transaction_session_timeout', " + idle + ", true) || set_config('plan_cache_mode', 'force_generic_plan', true)"
 	for _, name := range []string{"enable_seqscan", "enable_bitmapscan", "enable_sort", "enable_hashjoin", "enable_mergejoin", "jit"} {
 		list += " || set_config('" + name + "', 'off', true)"
 	}

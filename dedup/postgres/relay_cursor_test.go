@@ -102,6 +102,34 @@ func TestRelayReads(t *testing.T) {
 	run("SkipDelayedRows", func(r *relayRig) {
 		storetest.DelayedOutbox(r.T, r.store, func() int64 { return r.db.reads })
 	})
+	run("PlanOncePerConnection", func(r *relayRig) {
+		r.pass(1)
+		var generic, custom int64
+		var mode string
+		r.must(p.QueryRow(r.Context(), `SELECT sum(generic_plans)::bigint, sum(custom_plans)::bigint, current_setting('plan_cache_mode')
+			FROM pg_prepared_statements WHERE statement LIKE 'WITH %' AND strpos(statement, $1) > 0`, pgx.Identifier{r.schema}.Sanitize()).Scan(&generic, &custom, &mode))
+		if generic == 0 || custom != 0 || mode != "auto" {
+			r.Errorf("turns used %d generic and %d custom plans, and left plan_cache_mode at %s", generic, custom, mode)
+		}
+	})
+	run("KeepPlansThatWereMadeForAnEmptyTable", func(r *relayRig) {
+		r.db.exec(r, "VACUUM ANALYZE "+r.table)
+		for range 6 {
+			r.add(broker.Message{Key: "k"})
+			r.drain()
+		}
+		backlog := make([]broker.Message, 3200)
+		for i := range backlog {
+			backlog[i].Key = fmt.Sprint(i)
+		}
+		r.add(backlog...)
+		before := r.db.reads
+		sent := len(r.drain())
+		reads := r.db.reads - before
+		if r.Logf("%d reads for %d messages", reads, sent); sent != len(backlog) || reads > 20*int64(sent) {
+			r.Error("the backlog was not sent with a few reads for each message")
+		}
+	})
 	// backup begins a transaction that, like pg_dump, keeps a snapshot and reads the sequence.
 	backup := func(r *relayRig) {
 		_, err := begin(r, pgx.RepeatableRead).Exec(r.Context(),
