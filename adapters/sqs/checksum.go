@@ -4,7 +4,6 @@ import (
 	"crypto/md5"
 	"encoding/binary"
 	"encoding/hex"
-	"maps"
 	"slices"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -14,30 +13,38 @@ import (
 // intact reports whether a body and its attributes have the MD5 digests that the
 // service returned. A digest that is absent is not checked.
 func intact(body string, attrs map[string]types.MessageAttributeValue, bodySum, attrsSum *string) bool {
-	return (bodySum == nil || sumIs([]byte(body), *bodySum)) &&
-		(attrsSum == nil || len(attrs) == 0 || sumIs(canonical(attrs), *attrsSum))
+	scratch := make([]byte, 0, 1024) // stays on the stack
+	return (bodySum == nil || sumIs(append(scratch, body...), *bodySum)) &&
+		(attrsSum == nil || len(attrs) == 0 || sumIs(appendCanonical(scratch, attrs), *attrsSum))
 }
 
 // sumIs reports whether want is the MD5 of b in hexadecimal.
 func sumIs(b []byte, want string) bool {
 	sum := md5.Sum(b)
-	return hex.EncodeToString(sum[:]) == want
+	var text [2 * md5.Size]byte
+	hex.Encode(text[:], sum[:])
+	return string(text[:]) == want
 }
 
-// canonical returns the encoding of attributes that the service digests (SQS-F-61).
-func canonical(attrs map[string]types.MessageAttributeValue) []byte {
-	b := make([]byte, 0, 256)
-	field := func(s string) { b = append(binary.BigEndian.AppendUint32(b, uint32(len(s))), s...) }
-	for _, name := range slices.Sorted(maps.Keys(attrs)) {
+// appendCanonical appends the encoding of attributes that the service digests (SQS-F-61).
+func appendCanonical(b []byte, attrs map[string]types.MessageAttributeValue) []byte {
+	names := make([]string, 0, maxAttributes)
+	for name := range attrs {
+		names = append(names, name)
+	}
+	slices.Sort(names)
+	for _, name := range names {
 		v := attrs[name]
-		field(name)
-		field(aws.ToString(v.DataType))
 		transport := byte(1)
 		if v.StringValue == nil {
 			transport = 2
 		}
-		b = append(b, transport)
-		field(attributeText(&v))
+		b = appendField(appendField(b, name), aws.ToString(v.DataType))
+		b = appendField(append(b, transport), attributeText(&v))
 	}
 	return b
+}
+
+func appendField(b []byte, s string) []byte {
+	return append(binary.BigEndian.AppendUint32(b, uint32(len(s))), s...)
 }

@@ -228,9 +228,12 @@ func fieldText(s string) bool {
 // charset reports whether the service takes s as text: valid UTF-8 of the
 // characters that XML 1.0 admits.
 func charset(s string) bool {
-	return utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool {
-		return r < ' ' && r != '\t' && r != '\n' && r != '\r' || r == 0xFFFE || r == 0xFFFF
-	})
+	for _, r := range s {
+		if r < ' ' && r != '\t' && r != '\n' && r != '\r' || r == 0xFFFE || r == 0xFFFF {
+			return false
+		}
+	}
+	return utf8.ValidString(s)
 }
 
 // decode returns the message that m carries on the named queue. A garbled attribute never
