@@ -121,6 +121,7 @@ func (r *receiver) sendPoll(ctx context.Context, p *poll) ([]types.Message, erro
 	}
 	ctx, done := limitDownload(ctx, r.downloads)
 	defer done()
+	growStack()
 	out, err := r.c.single.ReceiveMessage(ctx, &in)
 	if r.pacers.polls.Observe(1, err); err != nil {
 		return nil, err

@@ -57,6 +57,7 @@ func (p *publisher) request(ctx context.Context, entries []types.SendMessageBatc
 	if p.toTopic() {
 		return p.c.topics.publish(ctx, p.q.ARN, entries)
 	}
+	growStack()
 	return p.c.single.SendMessageBatch(ctx, &awssqs.SendMessageBatchInput{QueueUrl: &p.q.URL, Entries: entries})
 }
 

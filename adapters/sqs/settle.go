@@ -194,6 +194,7 @@ func (s *settling) send(ctx context.Context) {
 
 // request sends one request, and resends the entries that fail through a fault of the service.
 func (s *settling) request(ctx context.Context, b *batch, deletes bool) {
+	growStack()
 	pacer := s.r.pacers.changes
 	if deletes {
 		pacer = s.r.pacers.deletes
