@@ -87,7 +87,7 @@ var (
 	// ErrUnresolved is returned with [Unknown] if the provider may have executed the call. The
 	// call is not repeated until it has been reconciled. The error is also
 	// [broker.ErrUnknownOutcome].
-	ErrUnresolved = fmt.Errorf("dedup: the call may have taken place and has to be reconciled: %w", broker.ErrUnknownOutcome)
+	ErrUnresolved = fmt.Errorf("dedup: the call may have been executed and must be reconciled: %w", broker.ErrUnknownOutcome)
 	// ErrOtherRequest is returned with [Failed] if the ID was already used for a different
 	// request. The error is also [broker.ErrConflict].
 	ErrOtherRequest = fmt.Errorf("dedup: the ID was used for another request: %w", broker.ErrConflict)
@@ -97,7 +97,7 @@ var (
 // the provider rejected it. After any other error, the call's outcome is unknown.
 func NotDone(err error) error {
 	if err == nil {
-		err = errors.New("not done")
+		err = errors.New("the call was not executed")
 	}
 	return &notDone{err}
 }
@@ -177,7 +177,7 @@ func NewCalls(d CallDriver, consumer string, o CallOptions) (*Calls, error) {
 	}
 	switch {
 	case o.Bound < 0 || o.Idempotent < 0 || o.Window < 0:
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "dedup: calls with bound %v, idempotent for %v, window %v", o.Bound, o.Idempotent, o.Window)
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "dedup: CallOptions.Bound is %v, Idempotent %v and Window %v; none may be negative", o.Bound, o.Idempotent, o.Window)
 	case o.Window < o.Idempotent:
 		return nil, broker.Errorf(broker.ErrInvalid, nil, "dedup: CallOptions.Window (%v) must not be shorter than Idempotent (%v)", o.Window, o.Idempotent)
 	}
@@ -209,7 +209,7 @@ func (c *Calls) Options() CallOptions { return c.o }
 func (c *Calls) Find(ctx context.Context, id string) (Call, error) {
 	call, err := c.load(ctx, c.consumer, id, time.Time{})
 	if err == nil && call.State == 0 {
-		err = broker.Errorf(broker.ErrNotFound, nil, "dedup: call of %s", id)
+		err = broker.Errorf(broker.ErrNotFound, nil, "dedup: the record of call %s", id)
 	}
 	return call, err
 }
@@ -251,7 +251,7 @@ func (c *Calls) Resume(ctx context.Context, call Call, note string) error {
 
 func (c *Calls) decide(ctx context.Context, call Call, state CallState, note string) error {
 	if call.State != CallUnresolved && (call.State != CallStarted || time.Now().Before(call.Due)) {
-		return broker.Errorf(broker.ErrConflict, nil, "dedup: call of %s is %v", call.ID, call.State)
+		return broker.Errorf(broker.ErrConflict, nil, "dedup: call %s is %v; only an unresolved or overdue call can be resolved", call.ID, call.State)
 	}
 	call.State, call.Note, call.Changed = state, note, time.Now()
 	ok, err := c.change(ctx, call, time.Time{})

@@ -41,7 +41,7 @@ func (c *Calls) once(ctx context.Context, id string, request []byte, do func(ctx
 	mine := Call{Consumer: c.consumer, ID: id, State: CallStarted, Attempts: 1}
 	m, err := mine.Marker()
 	if err == nil && len(id) > maxCallID {
-		err = keyErrorf("dedup: call with an ID of %d bytes, over %d", len(id), maxCallID)
+		err = keyErrorf("dedup: the call's ID has %d bytes; the limit is %d", len(id), maxCallID)
 	}
 	if err != nil {
 		return Failed, nil, err
@@ -195,7 +195,7 @@ func (c *Calls) recordResult(ctx context.Context, mine Call, result []byte, fail
 		}
 	case now.Sub(mine.First) < c.retryPeriod():
 		next.Due, next.Note = now, storableText(failed) // the next copy need not wait
-		outcome, answer = Unknown, broker.Errorf(broker.ErrUnknownOutcome, failed, "dedup: call of %s", mine.ID)
+		outcome, answer = Unknown, broker.Errorf(broker.ErrUnknownOutcome, failed, "dedup: call %s", mine.ID)
 	default:
 		next.State, next.Note = CallUnresolved, storableText(failed)
 		outcome, answer = Unknown, fmt.Errorf("%w: %w", ErrUnresolved, failed)

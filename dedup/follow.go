@@ -150,7 +150,7 @@ func endsFollow(err error) bool {
 }
 
 // errReopen means that Follow must close its receiver and open a new one.
-var errReopen = errors.New("the receiver is opened again")
+var errReopen = errors.New("the receiver must be reopened")
 
 // follower holds the arguments of one call of Follow.
 type follower[T any] struct {

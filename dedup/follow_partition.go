@@ -59,7 +59,7 @@ func (s *followSession[T]) startFrom(partition string) (broker.Position, bool) {
 	}
 	if err != nil {
 		delete(s.parts, partition)
-		s.reopen("assigned: %w", err)
+		s.reopen("find the start position of a newly assigned partition: %w", err)
 		return broker.Position{}, false
 	}
 	s.parts[partition] = &assignment{at: at, number: s.assigned, reassigned: old != nil, newest: prev, prev: prev, read: prev}

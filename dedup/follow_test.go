@@ -174,7 +174,7 @@ func TestFollowFenced(t *testing.T) {
 			f.end()
 			f.once("a", 59)
 			f.at("a", 59)
-			f.said("isn't at", dedup.ErrFenced)
+			f.said("the stored position of", dedup.ErrFenced)
 			if len(f.log.opened) != 1 {
 				t.Errorf("moved to %d: opened %d times", last, len(f.log.opened))
 			}
@@ -206,7 +206,7 @@ func TestFollowOwners(t *testing.T) {
 		f.once("a", 499)
 		f.once("b", 499)
 		f.errs = append(f.errs, other.errs...) // either may be the one that is fenced
-		f.said("isn't at", dedup.ErrFenced)
+		f.said("the stored position of", dedup.ErrFenced)
 	})
 }
 
@@ -270,7 +270,7 @@ func TestFollowWithoutPosition(t *testing.T) {
 		f.rest()
 		f.end()
 		f.once("a", 19)
-		f.said("assigned: dedup: position of orders a", dedup.ErrLost)
+		f.said("newly assigned partition: dedup: position of orders a", dedup.ErrLost)
 		if n := len(f.log.opened); n < 10 || f.log.opened[n-1]["a"] != 5 {
 			t.Errorf("opened at %v", f.log.opened)
 		}

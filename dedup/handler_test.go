@@ -169,7 +169,7 @@ func TestHandler(t *testing.T) {
 		if err := <-ended; err != nil {
 			t.Error(err)
 		}
-		for id, reason := range map[string]string{"poison": "broken", "fails": "broken", "old": "outside of the time", "no-key": "without an ID"} {
+		for id, reason := range map[string]string{"poison": "broken", "fails": "broken", "old": "outside the period", "no-key": "has no ID"} {
 			if !strings.Contains(dead[id], reason) {
 				t.Errorf("%s is dead by %q, want %q", id, dead[id], reason)
 			}

@@ -59,7 +59,7 @@ func (c *IDCheck) look(m *broker.Message, hashes bool) string {
 	}
 	if hashes {
 		if name := idshape.HashOf(m.ID, m.Body); name != "" {
-			return fmt.Sprintf("dedup: the ID %q is the %s of the body: two messages with the same body are taken for one", m.ID, name)
+			return fmt.Sprintf("dedup: the ID %q is the %s of the body, so a different message with the same body is dropped as a duplicate", m.ID, name)
 		}
 	}
 	if !idshape.LooksRandom(m.ID) {
@@ -80,7 +80,7 @@ func (c *IDCheck) look(m *broker.Message, hashes bool) string {
 	defer c.mu.Unlock()
 	if i, ok := c.at[sum]; ok {
 		if was := c.ring[i].id; was != m.ID {
-			return fmt.Sprintf("dedup: the same message came with the IDs %q and %q, which look random: an ID that is made for each attempt finds no duplicate", was, m.ID)
+			return fmt.Sprintf("dedup: the same message arrived with the IDs %q and %q, which look random; if the producer generates a new ID for each attempt, duplicates are not detected", was, m.ID)
 		}
 		return ""
 	}

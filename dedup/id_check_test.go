@@ -28,8 +28,8 @@ func TestIDCheck(t *testing.T) {
 		{"hash in base64", []broker.Message{{ID: base64.RawURLEncoding.EncodeToString(sum[:]), Body: body}}, "SHA-256"},
 		{"hash of something else", []broker.Message{{ID: hex.EncodeToString(sum[:]), Body: []byte("other")}}, ""},
 		{"random for each attempt", []broker.Message{
-			{ID: "8c0f1a2e-91d4-4f57-9a34-1c2d3e4f5a6b", Body: body, Time: at}, {ID: "0b1c2d3e-4f5a-4b6c-8d7e-9f0a1b2c3d4e", Body: body, Time: at}}, "made for each attempt"},
-		{"ULIDs", []broker.Message{{ID: "01J9ZC3M8K5T2V7X4B6N1Q0R3S", Body: body}, {ID: "01J9ZC3N2H8F6D4S1A9P7W5E0Y", Body: body}}, "made for each attempt"},
+			{ID: "8c0f1a2e-91d4-4f57-9a34-1c2d3e4f5a6b", Body: body, Time: at}, {ID: "0b1c2d3e-4f5a-4b6c-8d7e-9f0a1b2c3d4e", Body: body, Time: at}}, "a new ID for each attempt"},
+		{"ULIDs", []broker.Message{{ID: "01J9ZC3M8K5T2V7X4B6N1Q0R3S", Body: body}, {ID: "01J9ZC3N2H8F6D4S1A9P7W5E0Y", Body: body}}, "a new ID for each attempt"},
 		{"random, but kept", []broker.Message{{ID: "8c0f1a2e-91d4-4f57-9a34-1c2d3e4f5a6b", Body: body}, {ID: "8c0f1a2e-91d4-4f57-9a34-1c2d3e4f5a6b", Body: body}}, ""},
 		{"random, of another time", []broker.Message{
 			{ID: "8c0f1a2e-91d4-4f57-9a34-1c2d3e4f5a6b", Body: body, Time: at}, {ID: "0b1c2d3e-4f5a-4b6c-8d7e-9f0a1b2c3d4e", Body: body, Time: at.Add(time.Second)}}, ""},

@@ -90,7 +90,7 @@ type Inbox[T any] struct {
 // name is empty.
 func New[T any](d Driver[T], consumer string, o Options) *Inbox[T] {
 	if d == nil || consumer == "" {
-		panic("dedup: New without a driver or a consumer's name")
+		panic("dedup: New needs a driver and a consumer name")
 	}
 	return &Inbox[T]{driver: d, consumer: consumer, o: o.withDefaults()}
 }
@@ -201,7 +201,7 @@ func (c Claim) outcome(ambiguous bool) (Outcome, error) {
 	case NotReady:
 		return Unknown, errNotReady
 	}
-	return Unknown, fmt.Errorf("dedup: the store answered %v", c)
+	return Unknown, fmt.Errorf("dedup: the store returned the unexpected claim result %v", c)
 }
 
 // ClaimTx inserts the keys' markers in a transaction that the caller owns, and returns a result
@@ -214,7 +214,7 @@ func (c Claim) outcome(ambiguous bool) (Outcome, error) {
 //   - roll tx back if ClaimTx returns an error, for example because a key is [NotReady].
 func (in *Inbox[T]) ClaimTx(ctx context.Context, tx T, keys ...Key) ([]Claim, error) {
 	if len(keys) > 500 {
-		return nil, broker.Errorf(broker.ErrTooLarge, nil, "dedup: %d keys in one claim, over 500", len(keys))
+		return nil, broker.Errorf(broker.ErrTooLarge, nil, "dedup: ClaimTx was given %d keys; the limit is 500", len(keys))
 	}
 	markers, err := in.markers(keys)
 	if err != nil {

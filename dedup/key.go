@@ -88,9 +88,9 @@ func floorMinute(at time.Time) int64 {
 func (k Key) Marker() (Marker, error) {
 	switch {
 	case k.ID == "":
-		return Marker{}, keyErrorf("dedup: key without an ID")
+		return Marker{}, keyErrorf("dedup: the key has no ID")
 	case k.Consumer == "":
-		return Marker{}, keyErrorf("dedup: key %q without a consumer", k.ID)
+		return Marker{}, keyErrorf("dedup: key %q has no consumer name", k.ID)
 	}
 	var m Marker
 	var space [256]byte // most keys fit, and cost no allocation
@@ -103,7 +103,7 @@ func (k Key) Marker() (Marker, error) {
 	}
 	minute := floorMinute(k.At)
 	if minute < 0 || minute >= 1<<32 {
-		return Marker{}, keyErrorf("dedup: key %q with the time %v", k.ID, k.At)
+		return Marker{}, keyErrorf("dedup: key %q has the time %v, which is before 1970 or too far in the future", k.ID, k.At)
 	}
 	m.Timed = true
 	binary.BigEndian.PutUint32(m.Bytes[:4], uint32(minute))
@@ -145,7 +145,7 @@ func sortMarkers(ms []Marker) []Marker {
 // [broker.MaxID] bytes, or an empty part, which is usually a field that was never set.
 func JoinID(version int, parts ...string) (string, error) {
 	if version < 1 || len(parts) == 0 {
-		return "", broker.Errorf(broker.ErrInvalid, nil, "dedup: ID of %d parts in version %d", len(parts), version)
+		return "", broker.Errorf(broker.ErrInvalid, nil, "dedup: JoinID was given %d parts and version %d; both must be at least 1", len(parts), version)
 	}
 	var b strings.Builder
 	for i, part := range parts {
@@ -164,7 +164,7 @@ func JoinID(version int, parts ...string) (string, error) {
 	b.WriteByte('v')
 	b.WriteString(strconv.Itoa(version))
 	if b.Len() > broker.MaxID {
-		return "", broker.Errorf(broker.ErrInvalid, nil, "dedup: an ID of %d bytes, over %d", b.Len(), broker.MaxID)
+		return "", broker.Errorf(broker.ErrInvalid, nil, "dedup: the joined ID has %d bytes; the limit is %d", b.Len(), broker.MaxID)
 	}
 	return b.String(), nil
 }
@@ -173,7 +173,7 @@ func JoinID(version int, parts ...string) (string, error) {
 // [broker.ErrInvalid].
 func SplitID(id string) (version int, parts []string, err error) {
 	fail := func() (int, []string, error) {
-		return 0, nil, broker.Errorf(broker.ErrInvalid, nil, "dedup: %q is not made of parts", id)
+		return 0, nil, broker.Errorf(broker.ErrInvalid, nil, "dedup: the ID %q does not have the format of JoinID", id)
 	}
 	parts = strings.Split(id, ":")
 	last := parts[len(parts)-1]

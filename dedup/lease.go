@@ -118,7 +118,7 @@ type Lease struct {
 // NewLease panics if d is nil or the name is empty.
 func NewLease(d LeaseDriver, consumer string, o LeaseOptions) *Lease {
 	if d == nil || consumer == "" {
-		panic("dedup: NewLease without a driver or a consumer's name")
+		panic("dedup: NewLease needs a driver and a consumer name")
 	}
 	if o.Lease <= 0 {
 		o.Lease = 30 * time.Second

@@ -243,7 +243,7 @@ func (k *leaseRenewer) extend() {
 		case errors.Is(r.Err, broker.ErrLeaseLost):
 			k.errs[i] = fmt.Errorf("dedup: %w", r.Err)
 		case !time.Now().Before(k.rs[i].Until):
-			k.errs[i] = fmt.Errorf("dedup: %w: not extended in time: %w", broker.ErrLeaseLost, r.Err)
+			k.errs[i] = fmt.Errorf("dedup: %w: the lease could not be extended before it expired: %w", broker.ErrLeaseLost, r.Err)
 		default:
 			next = min(next, max(time.Until(k.rs[i].Until)/4, time.Millisecond))
 		}

@@ -60,11 +60,11 @@ var (
 	ErrHeldBack = errors.New("dedup: held back behind an earlier message of its key")
 	// ErrOutsideWindow comes with [OutsideWindow]. It is also
 	// [broker.ErrWindowExceeded].
-	ErrOutsideWindow = fmt.Errorf("dedup: outside of the time whose markers are kept: %w", broker.ErrWindowExceeded)
+	ErrOutsideWindow = fmt.Errorf("dedup: the message's time is outside the period for which markers are kept: %w", broker.ErrWindowExceeded)
 	// ErrCommitUnknown means that a commit got no response. Either the marker and the effect were
 	// both committed, or neither was. Applying the message again shows which (PG-F-17), so the
 	// message is retried and never dead-lettered. The error is also [broker.ErrUnknownOutcome].
-	ErrCommitUnknown = fmt.Errorf("dedup: no answer to the commit: %w", broker.ErrUnknownOutcome)
+	ErrCommitUnknown = fmt.Errorf("dedup: the commit got no response: %w", broker.ErrUnknownOutcome)
 	// ErrLost means that the store or the connection to it was lost before anything was
 	// committed. It is also [broker.ErrUnavailable].
 	ErrLost = fmt.Errorf("dedup: the store was lost: %w", broker.ErrUnavailable)
@@ -79,7 +79,7 @@ var (
 	ErrLogRewound = fmt.Errorf("dedup: the log is behind the stored position: %w", broker.ErrConflict)
 	// ErrVerify means that the store's setup could lose or repeat an effect. The error's text names
 	// the remedy.
-	ErrVerify = fmt.Errorf("dedup: store unfit: %w", broker.ErrConflict)
+	ErrVerify = fmt.Errorf("dedup: the store's setup is unsafe: %w", broker.ErrConflict)
 )
 
 // Stats has the counts of an [Inbox], a [Position], a [Lease] or [Calls] since its creation. They

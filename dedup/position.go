@@ -62,7 +62,7 @@ type Position[T any] struct {
 // empty.
 func NewPosition[T any](d PositionDriver[T], consumer string, o Options) *Position[T] {
 	if d == nil || consumer == "" {
-		panic("dedup: NewPosition without a driver or a consumer's name")
+		panic("dedup: NewPosition needs a driver and a consumer name")
 	}
 	return &Position[T]{driver: d, consumer: consumer, in: New[T](d, consumer, o)}
 }
@@ -129,13 +129,13 @@ func (p *Position[T]) AdvanceTx(ctx context.Context, tx T, at Partition, prev, l
 
 func (p *Position[T]) move(ctx context.Context, tx T, at Partition, prev, last int64) error {
 	if prev < Start || last <= prev {
-		return broker.Errorf(broker.ErrInvalid, nil, "dedup: position of %s %s from %d to %d", at.Topic, at.Name, prev, last)
+		return broker.Errorf(broker.ErrInvalid, nil, "dedup: the position of %s %s can't move from %d to %d; it must rise, and start at dedup.Start or above", at.Topic, at.Name, prev, last)
 	}
 	switch moved, err := p.driver.MovePosition(ctx, tx, p.consumer, at, prev, last); {
 	case err != nil:
 		return fmt.Errorf("dedup: position of %s %s: %w", at.Topic, at.Name, err)
 	case !moved:
-		return fmt.Errorf("%w: %s %s isn't at %d", ErrFenced, at.Topic, at.Name, prev)
+		return fmt.Errorf("%w: the stored position of %s %s is not %d", ErrFenced, at.Topic, at.Name, prev)
 	}
 	return nil
 }
@@ -178,7 +178,7 @@ func countApplied(offsets []int64, prev int64) (int, error) {
 	last := int64(math.MinInt64)
 	for _, o := range offsets {
 		if o <= last || o < 0 {
-			return 0, broker.Errorf(broker.ErrInvalid, nil, "dedup: offset %d after %d", o, last)
+			return 0, broker.Errorf(broker.ErrInvalid, nil, "dedup: offset %d follows %d; offsets must rise and must not be negative", o, last)
 		}
 		if last = o; o <= prev {
 			skip++
@@ -192,7 +192,7 @@ func countApplied(offsets []int64, prev int64) (int, error) {
 // one, as with [OneLane].
 func (p *Position[T]) Apply(ctx context.Context, at Partition, prev int64, offsets []int64, effects Effects[T]) (int64, error) {
 	if skip, err := countApplied(offsets, prev); err != nil || skip > 0 || prev < Start {
-		return prev, errors.Join(err, broker.Errorf(broker.ErrInvalid, nil, "dedup: %d offsets are at or below the position %d", skip, prev))
+		return prev, errors.Join(err, broker.Errorf(broker.ErrInvalid, nil, "dedup: %d offsets are at or below the position %d; pass only later offsets", skip, prev))
 	}
 	defer p.in.stats.begin(len(offsets), p.in.o.Took).end()
 	failed := make([]error, len(offsets))

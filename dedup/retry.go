@@ -110,7 +110,7 @@ func (t *trying) canRetry(err error, d interface{ Fault(error) Fault }) bool {
 // finalError returns the error to report after the last attempt.
 func (t *trying) finalError(err error) error {
 	if t.ambiguous && !errors.Is(err, ErrCommitUnknown) {
-		return fmt.Errorf("%w; then: %w", ErrCommitUnknown, err)
+		return fmt.Errorf("%w; the retry failed: %w", ErrCommitUnknown, err)
 	}
 	return err
 }

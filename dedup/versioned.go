@@ -62,7 +62,7 @@ func NewVersioned(d Dialect, t VersionedTable) (*Versioned, error) {
 	sorted := slices.Sorted(slices.Values(all))
 	switch {
 	case d < PostgreSQL || d > MySQL:
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "dedup: versioned writes in %v", d)
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "dedup: versioned writes don't support the SQL dialect %v; use PostgreSQL, SQLite or MySQL", d)
 	case t.Name == "" || len(t.Key) == 0 || slices.Contains(all, ""):
 		return nil, broker.Errorf(broker.ErrInvalid, nil, "dedup: versioned table %q needs a name, a key and a name for each column", t.Name)
 	case len(slices.Compact(sorted)) < len(all):

@@ -32,7 +32,7 @@ func (h Horizon) Total() time.Duration { return h.ProducerRetry + h.Redelivery +
 func (h Horizon) Check(window time.Duration) error {
 	if total := h.Total(); window < total {
 		return broker.Errorf(broker.ErrInvalid, nil,
-			"dedup: markers are kept for %v, but a copy may come %v after the first (producer's retries %v, redelivery %v, replay %v): it would be applied again",
+			"dedup: markers are kept for %v, but a duplicate may arrive %v after the original (producer's retries %v, redelivery %v, replay %v) and would be applied again; lengthen the window",
 			window, total, h.ProducerRetry, h.Redelivery, h.Replay)
 	}
 	return nil

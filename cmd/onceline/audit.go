@@ -216,7 +216,7 @@ func (f *auditFlags) check() error {
 	}
 	for flag, source := range map[string]string{"outbox": f.outbox, "markers": f.markers} {
 		if auditsource.FormatOf(source) != "" {
-			return fmt.Errorf("audit: --%s must be a database, not a file of rows", flag)
+			return fmt.Errorf("audit: --%s must be a database, not a CSV or JSON file", flag)
 		}
 	}
 	return nil

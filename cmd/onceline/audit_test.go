@@ -131,7 +131,7 @@ func TestAuditUsage(t *testing.T) {
 		{"--effects|" + rows + "|--key|id|--applied|at", 3, `line 3: column "at": "x" is not a time`},
 		{"--effects|" + rows + "|--key|nothing", 2, `no column "nothing"`},
 		{"--effects|" + rows + "#kind|--key|id", 2, "FILE#COLUMN=TEXT"},
-		{"--effects|oracle://u:secret@x/y|--table|t|--key|k", 2, "neither postgres"},
+		{"--effects|oracle://u:secret@x/y|--table|t|--key|k", 2, "want postgres://…, mysql"},
 		{"--effects|postgres://u:sec%ret@x/y|--table|t|--key|k", 2, "not the address"},
 		{"--effects|postgres://u:secret@" + dead + "/y?connect_timeout=2|--table|t|--key|k", 3, "postgres://" + dead + "/y"},
 		{"--effects|mysql://u:secret@" + dead + "/y|--table|t|--key|k", 3, "mysql://" + dead + "/y"},

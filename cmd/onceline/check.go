@@ -117,7 +117,7 @@ func (c *checking) run(path string, in io.Reader, out io.Writer) error {
 const maxReport = 256 << 20
 
 // errNoFinding is returned for a --finding that is not in the report.
-var errNoFinding = errors.New("there is no finding")
+var errNoFinding = errors.New("the report has no finding")
 
 // check checks a history, or the history of one finding in a report.
 func (c *checking) check(in io.Reader) (history.Result, error) {
@@ -147,7 +147,7 @@ func (c *checking) check(in io.Reader) (history.Result, error) {
 			}
 		}
 	}
-	return history.Result{}, fmt.Errorf("%w %q: want TARGET/CLAIM", errNoFinding, c.finding)
+	return history.Result{}, fmt.Errorf("%w %q; give TARGET/CLAIM with a target and a claim that the run tested", errNoFinding, c.finding)
 }
 
 func (c *checking) print(out io.Writer, r *history.Result) {

@@ -77,7 +77,7 @@ func TestCheckOfAReport(t *testing.T) {
 		{"memory/effect.crash-after-effect", 1, "effect-twice (1)"},
 		{"memory/settle.answer", 0, "2 messages published, 2 promised by a receipt, 0 of unknown outcome (0 of them delivered), 2 deliveries, 0 effects: no anomaly"},
 		{"memory/settle.durable", 0, "no anomaly"}, // of messages that it holds beside what it records
-		{"memory/settle.nothing", 2, `there is no finding "memory/settle.nothing"`},
+		{"memory/settle.nothing", 2, `the report has no finding "memory/settle.nothing"`},
 	} {
 		stdout, stderr, code := onceline(t.Context(), "check", "--drained", "--finding", c.finding, file)
 		if code != c.code || !strings.Contains(stdout+stderr, c.says) {

@@ -78,7 +78,7 @@ func (f *crashesFlags) plan() (crashes.Plan, error) {
 		return p, errors.New("--parallel must be above zero")
 	}
 	if f.wrong && f.right {
-		return p, errors.New("--wrong-only and --right-only exclude each other")
+		return p, errors.New("--wrong-only and --right-only can't be combined")
 	}
 	for _, name := range f.require {
 		if !slices.Contains(crashes.Servers(), name) {
@@ -110,7 +110,7 @@ func (f *crashesFlags) plan() (crashes.Plan, error) {
 		})
 	}
 	if len(p.Cells)+len(p.Wrong) == 0 {
-		return p, errors.New("no cell matches the flags")
+		return p, errors.New("no cell of the crash matrix matches the flags")
 	}
 	return p, nil
 }

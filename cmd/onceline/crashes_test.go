@@ -35,8 +35,8 @@ func TestCrashesUsage(t *testing.T) {
 		{[]string{"--what", "rain"}, "kill, freeze"},
 		{[]string{"--require", "oracle"}, "there is no such server; there are: postgres, mariadb, redis"},
 		{[]string{"--parallel", "0"}, "above zero"},
-		{[]string{"--wrong-only", "--right-only"}, "exclude each other"},
-		{[]string{"--wrong-only", "--store", "sqlite inbox"}, "no cell matches"},
+		{[]string{"--wrong-only", "--right-only"}, "can't be combined"},
+		{[]string{"--wrong-only", "--store", "sqlite inbox"}, "no cell of the crash matrix matches"},
 		{[]string{"extra"}, "extra"},
 	} {
 		stdout, stderr, code := onceline(t.Context(), append([]string{"crashes"}, c.args...)...)
@@ -78,7 +78,7 @@ func TestCrashesConclude(t *testing.T) {
 		{crashes.Report{Results: []*crashes.Result{fine}}, report.ExitEqual, "1 of 1 cells as promised"},
 		{crashes.Report{Results: []*crashes.Result{fine, rounds(good, bad, good)}}, report.ExitDifference, "round 2: m was applied 2 times; wanted: once"},
 		{crashes.Report{Results: []*crashes.Result{rounds(good, good)}}, report.ExitDifference, "0 of 1 cells"},
-		{crashes.Report{Results: []*crashes.Result{other}}, report.ExitDifference, "undisturbed: n 0 times"},
+		{crashes.Report{Results: []*crashes.Result{other}}, report.ExitDifference, "messages without a fault: n 0 times"},
 		{crashes.Report{Results: []*crashes.Result{failed}}, report.ExitDifference, "the broker burns"},
 		{crashes.Report{Wrong: []*crashes.WrongResult{wrong(rounds(good, bad, good), crashes.Twice)}}, report.ExitEqual, "1 of 1 wrong stores seen"},
 		{crashes.Report{Wrong: []*crashes.WrongResult{wrong(fine, crashes.Twice)}}, report.ExitDifference, "a wrong store was not detected"},

@@ -80,10 +80,10 @@ func (f *diffFlags) run(_ context.Context, stdout, stderr io.Writer, from, to st
 		return cli.Failed(err)
 	}
 	for _, why := range missing {
-		fmt.Fprintln(stderr, "onceline: required, and lost: "+why)
+		fmt.Fprintln(stderr, "onceline: a requirement is not met: "+why)
 	}
 	for _, why := range undecided {
-		fmt.Fprintln(stderr, "onceline: required, and met on some releases only: "+why)
+		fmt.Fprintln(stderr, "onceline: a requirement is met only on some releases: "+why)
 	}
 	if len(missing) > 0 {
 		return cli.ExitCode(report.ExitDifference)

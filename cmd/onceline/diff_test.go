@@ -35,7 +35,7 @@ func TestDiff(t *testing.T) {
 func TestDiffRequires(t *testing.T) {
 	t.Parallel()
 	_, stderr, code := onceline(t.Context(), "diff", "sqs-fifo", "sqs-standard", "--require", "publish.dedup.lost-response=once")
-	if code != report.ExitDifference || !strings.Contains(stderr, "required, and lost: sqs-standard answers publish.dedup.lost-response with twice") {
+	if code != report.ExitDifference || !strings.Contains(stderr, "a requirement is not met: sqs-standard answers publish.dedup.lost-response with twice") {
 		t.Errorf("exit %d, %q", code, stderr)
 	}
 	if _, stderr, code = onceline(t.Context(), "diff", "sqs-standard", "sqs-fifo", "--require", "publish.dedup.lost-response=once"); code != 0 {

@@ -144,7 +144,7 @@ func TestInspectionRejectsWrongCommandLines(t *testing.T) {
 			"dead-letters purge":                          "unknown command",
 			"stats --url URL --topic orders":              "either",
 			"stats --url URL --group billing":             "needs --topic",
-			"stats --url URL --subscription x --every 1s": "for --watch",
+			"stats --url URL --subscription x --every 1s": "needs --watch",
 			replay:                         "--since is missing",
 			replay + " --since 2100-01-01": "future",
 			replay + " --since 1h":         "keeps no settled messages",
@@ -190,7 +190,7 @@ func TestSubWarnsBeforeItConsumesDeadLetters(t *testing.T) {
 	inMemory(t, func(s shell) {
 		s.run(0, "", "sub --url URL --topic dead --group audit --ensure")
 		s.deadLetter("orders", "timeout", "a")
-		s.run(0, "", "sub --url URL --topic dead --group dead-letters --settle none --count 1", "spends a delivery", "dead-letters list")
+		s.run(0, "", "sub --url URL --topic dead --group dead-letters --settle none --count 1", "raises their delivery count", "dead-letters list")
 		s.run(0, "", "sub --url URL --subscription dead/dead-letters", "--settle ack removes them")
 		s.run(0, "", "sub --url URL --topic dead --group audit", "--settle ack removes them")
 		s.run(0, "", "pub --url URL --topic orders x")

@@ -116,7 +116,7 @@ func TestPubDelayAndProperties(t *testing.T) {
 			}
 		}
 		s.run(report.ExitDifference, "", pub+" --delay 400d x", "outbox")
-		s.run(report.ExitUsage, `{"id": "3", "subject": "a", "headers": [{"key": "subject", "value": "b"}]}`, pub+" --json", "another value")
+		s.run(report.ExitUsage, `{"id": "3", "subject": "a", "headers": [{"key": "subject", "value": "b"}]}`, pub+" --json", "a different value")
 	})
 }
 

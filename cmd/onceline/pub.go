@@ -120,7 +120,7 @@ func (f *pubFlags) run(ctx context.Context, bodies []string, stdin io.Reader, st
 	out := &receipts{to: stdout, json: f.json, quiet: f.quiet}
 	if !f.json && f.idPrefix == "" {
 		f.idPrefix = newPrefix()
-		fmt.Fprintf(stderr, "IDs begin with %s: --id-prefix %s sends the same input again\n", f.idPrefix, f.idPrefix)
+		fmt.Fprintf(stderr, "IDs begin with %s; to resend this input with the same IDs, add --id-prefix %s\n", f.idPrefix, f.idPrefix)
 	}
 	in := messages.Input{JSON: f.json, Raw: f.raw, Encoding: f.encoding, IDPrefix: f.idPrefix}
 	bad := f.publish(ctx, p, in.Read(bodies, stdin), headers, out)

@@ -71,7 +71,7 @@ func (f *ratiosFlags) check() error {
 			found = found || ok
 		}
 		if !found {
-			return fmt.Errorf("ratios: --only %q matches no promise: see onceline ratios --list", pattern)
+			return fmt.Errorf("ratios: --only %q matches no measurement; see onceline ratios --list", pattern)
 		}
 	}
 	return nil

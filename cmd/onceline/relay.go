@@ -106,7 +106,7 @@ func (f *relayFlags) check() error {
 	case f.to == "":
 		return fmt.Errorf("relay: no broker: give --to, or set %s", urlEnv)
 	case f.transactor != "" && (f.window != 0 || f.workers != 2):
-		return errors.New("relay: --workers and --window are for a relay without --transactor, which has one worker and needs no window")
+		return errors.New("relay: --workers and --window can't be combined with --transactor, because a transactional relay has one worker and needs no dedup window")
 	case f.workers < 1 || f.workers > dedup.OutboxLanes:
 		return fmt.Errorf("relay: --workers must be from 1 to %d", dedup.OutboxLanes)
 	case f.within <= 0 || f.window < 0 || f.every < 0:
@@ -222,7 +222,7 @@ func (f *relayFlags) watch(box *database.Outbox, o *dedup.RelayOptions, numbers,
 		printPublish = func(p dedup.RelayPublish) {
 			line := fmt.Sprintf("published %d in %v", p.Messages, p.Took.Round(time.Microsecond))
 			if p.Retried > 0 {
-				line += fmt.Sprintf("; %d were tried before, %v ago", p.Retried, p.RetryAge.Round(time.Millisecond))
+				line += fmt.Sprintf("; %d were retries, first sent up to %v ago", p.Retried, p.RetryAge.Round(time.Millisecond))
 			}
 			numbers.Printf("%s", line)
 		}

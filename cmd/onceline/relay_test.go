@@ -263,7 +263,7 @@ func TestRelayUsage(t *testing.T) {
 		{[]string{"--topic", "orders", "--from", "postgres://u:secret@" + dead + "/d?connect_timeout=1", "--to", url}, report.ExitUnknown, "refused"},
 		{[]string{"--topic", "orders", "--from", path, "--to", url, "--workers", "0"}, report.ExitUsage, "--workers"},
 		{[]string{"--topic", "orders", "--from", path, "--to", url, "--poll", "0"}, report.ExitUsage, "--poll"},
-		{[]string{"--topic", "orders", "--from", path, "--to", url, "--transactor", "x", "--workers", "3"}, report.ExitUsage, "without --transactor"},
+		{[]string{"--topic", "orders", "--from", path, "--to", url, "--transactor", "x", "--workers", "3"}, report.ExitUsage, "can't be combined with --transactor"},
 		{[]string{"--topic", "no such topic", "--from", path, "--to", url, "--migrate"}, report.ExitUsage, "no such topic"},
 		{[]string{"--topic", "orders", "--from", path, "--to", "nats://" + dead, "--migrate"}, report.ExitUnknown, dead},
 	} {

@@ -27,8 +27,8 @@ func TestReleases(t *testing.T) {
 		{"explain kafka-group --all", 0, "Hop 2", "\nBefore "},
 		{"explain rabbitmq-stream@4", 2, "such as 3.10", ""},
 		{"explain rabbitmq-stream@old", 2, "such as 3.10", ""},
-		{"explain kafka-group@3.9", 2, "only one release", ""},
-		{"explain rabbitmq-stream-v4-local@3.10", 2, "runs 4.2.5", ""},
+		{"explain kafka-group@3.9", 2, "don't depend on the release", ""},
+		{"explain rabbitmq-stream-v4-local@3.10", 2, "runs release 4.2.5", ""},
 
 		{"diff rabbitmq-classic rabbitmq-classic-v4-local", 0, "deliver.redeliver.expiry: no-lease → after-lease", "isn't known"},
 		{"diff rabbitmq-stream rabbitmq-stream@3.10" + fenced, 1, "rabbitmq-stream@3.10 answers fence.zombie with claimed-confirmed", ""},
@@ -37,7 +37,7 @@ func TestReleases(t *testing.T) {
 		{"diff rabbitmq-stream-local rabbitmq-stream" + fenced, 0, "The release of rabbitmq-stream-local isn't known", ""},
 		{"diff nats rabbitmq-stream-3 --format markdown", 0, "The release of rabbitmq-stream-3 isn't known", ""},
 		{"diff nats rabbitmq-stream-local --require publish.batch.partial=exact", 0, "", "required"},          // all releases do
-		{"diff nats rabbitmq-classic-local --require publish.dedup.lost-response=once", 1, "and lost", ""},    // none does
+		{"diff nats rabbitmq-classic-local --require publish.dedup.lost-response=once", 1, "is not met", ""},    // none does
 		{"diff nats rabbitmq-classic-local --require deliver.redeliver.expiry=after-lease", 3, "on some", ""}, // the earlier ones do
 		{"diff nats rabbitmq-stream@4", 2, "such as 3.10", ""},
 	} {

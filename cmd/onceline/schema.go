@@ -65,7 +65,7 @@ func (f *schemaFlags) migrations(database string, one bool) ([]dedup.Migration, 
 	}
 	switch {
 	case f.schema != "" && !strings.HasPrefix(database, "postgres"):
-		return nil, errors.New("schema: --schema is for PostgreSQL")
+		return nil, errors.New("schema: --schema applies only to PostgreSQL")
 	case one && f.version < 1, f.version > len(steps), f.after < 0, f.after > len(steps):
 		return nil, fmt.Errorf("schema: %s has versions 1 to %d", database, len(steps))
 	case one:

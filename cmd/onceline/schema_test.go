@@ -23,7 +23,7 @@ func TestSchema(t *testing.T) {
 		{"sqlite --version 1", 0, "1", "WITHOUT ROWID"},
 		{"", report.ExitUsage, "", "name one database"},
 		{"redis", report.ExitUsage, "", "unknown database"},
-		{"mysql --schema billing", report.ExitUsage, "", "is for PostgreSQL"},
+		{"mysql --schema billing", report.ExitUsage, "", "applies only to PostgreSQL"},
 		{"mysql --version 0", report.ExitUsage, "", "versions 1 to 3"},
 		{"sqlite --after 9", report.ExitUsage, "", "versions 1 to 3"},
 	} {

@@ -126,7 +126,7 @@ func (f *sizeFlags) run(stdout io.Writer) error {
 	}
 	if f.retried > 0 || f.restarts > 0 {
 		producer, redelivery := dedup.Duplicates(f.rate, f.retried, f.restarts, f.commit)
-		fmt.Fprintf(stdout, "\ncopies to catch a day, about: %s of the producer's retries, %s of redelivery\n", cli.Thousands(int64(math.Round(producer))), cli.Thousands(int64(math.Round(redelivery))))
+		fmt.Fprintf(stdout, "\nexpected duplicates per day: about %s from producer retries and %s from redelivery\n", cli.Thousands(int64(math.Round(producer))), cli.Thousands(int64(math.Round(redelivery))))
 	}
 	if err := f.horizon.Check(window); err != nil {
 		fmt.Fprintf(stdout, "\nThe window is too short: %v\n", err)

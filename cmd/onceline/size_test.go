@@ -19,7 +19,7 @@ func TestSize(t *testing.T) {
 		says []string
 	}{
 		{[]string{"--window", "24h", "--bytes", "120", "--retried", "0.0005", "--restarts", "20", "--commit-every", "5s"}, 0,
-			[]string{"markers  172,800,000, 172,800,000 written and removed a day", "20.7 GB", "86,400 of the producer's retries, 100,000 of redelivery", "Redis, in memory", "PostgreSQL, without", "16.1 GB"}},
+			[]string{"markers  172,800,000, 172,800,000 written and removed a day", "20.7 GB", "86,400 from producer retries and 100,000 from redelivery", "Redis, in memory", "PostgreSQL, without", "16.1 GB"}},
 		{[]string{"--window", "168h", "--bytes", "120"}, 0, []string{"1,209,600,000, 172,800,000", "145.2 GB"}},
 		{[]string{"--producer-retry", "1h", "--redelivery", "96h", "--replay", "71h"}, 0,
 			[]string{"horizon  168h0m0s (producer's retries 1h0m0s, redelivery 96h0m0s, replay 71h0m0s)", "window   168h0m0s", "1,209,600,000"}},

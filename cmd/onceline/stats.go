@@ -41,7 +41,7 @@ broker is unreachable, or the group does not exist.`,
 			case err != nil:
 				return err
 			case cmd.Flags().Changed("every") && !f.Watch:
-				return errors.New("stats: --every is for --watch")
+				return errors.New("stats: --every needs --watch")
 			case f.Every <= 0:
 				return errors.New("stats: --every must be above zero")
 			}

@@ -116,9 +116,9 @@ func (f *subFlags) check() error {
 	case f.lease < 0 || f.maxDeliveries < 0:
 		return errors.New("sub: --lease and --max-deliveries must not be negative")
 	case f.delay != 0 && f.settle != "nack":
-		return errors.New("sub: --delay is for --settle nack")
+		return errors.New("sub: --delay needs --settle nack")
 	case f.reason != "" && f.settle != "dead-letter":
-		return errors.New("sub: --reason is for --settle dead-letter")
+		return errors.New("sub: --reason needs --settle dead-letter")
 	case f.batch < 1 || f.count < 0 || f.wait <= 0 || f.delay < 0:
 		return errors.New("sub: --batch and --wait must be above zero, and --count and --delay must not be negative")
 	}
@@ -206,7 +206,7 @@ func (f *subFlags) namesDeadLetters() bool {
 func (f *subFlags) warnOfDeadLetters(ctx context.Context, stderr io.Writer) bool {
 	effect := "--settle " + f.settle + " removes them"
 	if f.settle == "none" || f.settle == "nack" {
-		effect = "receiving them spends a delivery, and some brokers remove a message after 5 or 10"
+		effect = "receiving them raises their delivery count, and some brokers remove a message after 5 or 10 deliveries"
 	}
 	cli.Warn(stderr, "these are dead letters: %s. 'onceline dead-letters list' shows them safely.", effect)
 	return cli.OfferInterrupt(ctx, stderr)
@@ -344,6 +344,6 @@ func (w *idWarnings) look(ds []broker.Delivery) {
 
 func (w *idWarnings) end() {
 	if more := w.n - idWarningsShown; more > 0 {
-		fmt.Fprintf(w.to, "onceline: warning: the IDs of %d more messages are like these\n", more)
+		fmt.Fprintf(w.to, "onceline: warning: %d more messages have IDs with such problems\n", more)
 	}
 }

@@ -161,7 +161,7 @@ func (f *upFlags) check() error {
 	isHost := func(s string) bool { return hostName.MatchString(s) || net.ParseIP(s) != nil }
 	switch {
 	case f.json && f.env:
-		return errors.New("up: --json and --env: give one of the two")
+		return errors.New("up: --json and --env can't be combined: give one of the two")
 	case !isHost(f.host):
 		return fmt.Errorf("up: --host %q: give a host name or IP address, without a port", f.host)
 	case f.advertise != "" && (!isHost(f.advertise) || net.ParseIP(f.advertise).IsUnspecified()):

@@ -91,15 +91,15 @@ func (p Plan) withDefaults() (Plan, error) {
 	bad := func(what string) (Plan, error) { return p, fmt.Errorf("%w: %s", ErrPlan, what) }
 	switch {
 	case p.Settle < 0 || p.Window < 0 || p.Horizon < 0 || p.Most < 0:
-		return bad("a duration or count is negative")
+		return bad("Settle, Window, Horizon and Most must not be negative")
 	case p.Bucket < time.Second:
-		return bad("the bucket is under a second")
+		return bad("the bucket must be at least one second long")
 	case p.Since.After(p.settled()):
 		return bad(fmt.Sprintf("the period starts at %s, but only messages before %s can be judged; later ones may be in flight", p.Since.UTC().Format(time.RFC3339), p.settled().UTC().Format(time.RFC3339)))
 	}
 	for _, n := range []*int64{p.Caught, p.CaughtByBroker, p.Retries, p.Redelivered} {
 		if n != nil && *n < 0 {
-			return bad("a count is negative")
+			return bad("the numbers of caught duplicates, retries and redeliveries must not be negative")
 		}
 	}
 	for _, t := range []*Table{p.Effects, p.Sent} {

@@ -62,7 +62,7 @@ func (b *buckets) at(micros int64) (*bucket, error) {
 	}
 	if b.of[n] == nil {
 		if len(b.of) == MostBuckets {
-			return nil, fmt.Errorf("%w: over %d buckets: make them longer, or judge a shorter time", ErrPlan, MostBuckets)
+			return nil, fmt.Errorf("%w: the period has more than %d buckets; use longer buckets or a shorter period", ErrPlan, MostBuckets)
 		}
 		b.of[n] = &bucket{}
 	}

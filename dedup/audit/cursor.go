@@ -29,7 +29,7 @@ func (o *tableReader) read(ctx context.Context, time, where string) (*cursor, er
 		stamp = o.micros(time)
 	}
 	c := &cursor{tableReader: o}
-	c.ctx, c.cancel = context.WithTimeoutCause(ctx, o.d.timeout(), fmt.Errorf("it took more than %v", o.d.timeout()))
+	c.ctx, c.cancel = context.WithTimeoutCause(ctx, o.d.timeout(), fmt.Errorf("the query took more than %v", o.d.timeout()))
 	rows, err := o.tx.QueryContext(c.ctx, fmt.Sprintf("SELECT %s, count(*), min(%[2]s), max(%[2]s) FROM %[3]s WHERE %[4]s AND %[5]s GROUP BY 1 ORDER BY 1", o.key(), stamp, o.table(), o.keyed(), where))
 	if err != nil {
 		defer c.cancel()

@@ -130,7 +130,7 @@ func (d *Database) timeout() time.Duration {
 
 // query runs a statement, and calls row for each of its rows.
 func (s *session) query(ctx context.Context, q string, row func(scan func(...any) error) error) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, s.d.timeout(), fmt.Errorf("it took more than %v", s.d.timeout()))
+	ctx, cancel := context.WithTimeoutCause(ctx, s.d.timeout(), fmt.Errorf("the query took more than %v", s.d.timeout()))
 	defer cancel()
 	rows, err := s.tx.QueryContext(ctx, q)
 	if err != nil {

@@ -135,7 +135,7 @@ func refused(t *testing.T, p *place) {
 		{table(func(e *audit.Table) { e.Applied = "notime" }), "notime"},
 		{table(func(e *audit.Table) { e.Producer = "who" }), "needs a sequence column"},
 		{audit.Plan{Now: now, Since: now.Add(-time.Minute)}, "may be in flight"},
-		{audit.Plan{Now: now, Bucket: time.Millisecond}, "under a second"},
+		{audit.Plan{Now: now, Bucket: time.Millisecond}, "at least one second"},
 		{audit.Plan{Now: now, Settle: -1}, "negative"},
 	} {
 		r, err := audit.Run(t.Context(), c.plan)

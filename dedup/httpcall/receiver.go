@@ -82,11 +82,11 @@ func FromHeader(name string) func(*http.Request, []byte) (string, error) {
 		values := r.Header.Values(name)
 		switch {
 		case len(values) > 1:
-			return "", broker.Errorf(broker.ErrInvalid, nil, "%s comes %d times", name, len(values))
+			return "", broker.Errorf(broker.ErrInvalid, nil, "the header %s occurs %d times; send it once", name, len(values))
 		case len(values) == 0:
 			return "", nil
 		case len(values[0]) > maxID:
-			return "", broker.Errorf(broker.ErrInvalid, nil, "%s of %d bytes, over %d", name, len(values[0]), maxID)
+			return "", broker.Errorf(broker.ErrInvalid, nil, "the header %s has %d bytes; the limit is %d", name, len(values[0]), maxID)
 		}
 		return values[0], nil
 	}
@@ -177,7 +177,7 @@ func (rc *Receiver) serveOnce(next http.Handler, rec *recorder, r *http.Request,
 		rec.done = true
 		a := rec.answer()
 		if a.Status >= 500 || isRejectedUnprocessed(a.Status) {
-			return nil, dedup.NotDone(fmt.Errorf("the handler answered %d", a.Status))
+			return nil, dedup.NotDone(fmt.Errorf("the handler responded with status %d", a.Status))
 		}
 		return a.encode(rec.limit), nil
 	}

@@ -98,7 +98,7 @@ func decode(b []byte) (*storedResponse, error) {
 	a := &storedResponse{body: body}
 	err := json.Unmarshal(head, a)
 	if err == nil && (!ok || a.Status < 100 || a.Status > 999) {
-		err = errors.New("no answer")
+		err = errors.New("it has no valid status or no body separator")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("dedup/httpcall: the stored response can't be decoded: %w", err)

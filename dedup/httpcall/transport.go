@@ -74,7 +74,7 @@ func bound(n int64) int64 {
 func readAll(r io.Reader, limit int64) ([]byte, error) {
 	b, err := io.ReadAll(io.LimitReader(r, limit+1))
 	if err == nil && int64(len(b)) > limit {
-		err = broker.Errorf(broker.ErrTooLarge, nil, "dedup/httpcall: a body of more than %d bytes", limit)
+		err = broker.Errorf(broker.ErrTooLarge, nil, "dedup/httpcall: the body is larger than the limit of %d bytes", limit)
 	}
 	return b, err
 }
@@ -201,7 +201,7 @@ func send(base http.RoundTripper, req *http.Request, limit int64) (*storedRespon
 		return &storedResponse{Status: resp.StatusCode, Header: resp.Header, Dropped: true}, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("dedup/httpcall: answer: %w", err)
+		return nil, fmt.Errorf("dedup/httpcall: read the response body: %w", err)
 	}
 	return &storedResponse{Status: resp.StatusCode, Header: resp.Header, body: body}, nil
 }

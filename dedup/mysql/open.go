@@ -24,7 +24,7 @@ func init() {
 // open is a [dedup.Opener].
 func open(ctx context.Context, url string, o dedup.OpenOptions) (*dedup.DB, error) {
 	if o.Schema != "" {
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "dedup/mysql: a schema is for PostgreSQL; name the database in the URL's path")
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "dedup/mysql: the schema option applies only to PostgreSQL; name the database in the URL's path")
 	}
 	config, err := ParseURL(url)
 	if err != nil {

@@ -149,7 +149,7 @@ func TestWithoutDDL(t *testing.T) {
 		t.Errorf("Expire by a user who can only read the windows: %v", err)
 	}
 	exec(t, first, "GRANT SELECT ON "+name+".onceline_schema TO tables")
-	if _, err := as("tables").Expire(t.Context()); err != nil || !strings.Contains(logged.Take(), "no marker is expired") {
+	if _, err := as("tables").Expire(t.Context()); err != nil || !strings.Contains(logged.Take(), "old markers are not deleted") {
 		t.Errorf("Expire by a user who can't read the windows must only warn: %v", err)
 	}
 

@@ -95,7 +95,7 @@ func New(ctx context.Context, db *sql.DB, o Options) (*Store, error) {
 	or(&o.IdleTimeout, time.Minute)
 	switch {
 	case db == nil:
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "dedup/mysql: no database")
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "dedup/mysql: the *sql.DB is nil")
 	case o.Window < 0:
 		return nil, broker.Errorf(broker.ErrInvalid, nil, "dedup/mysql: Window is %v; it must not be negative", o.Window)
 	}

@@ -53,7 +53,7 @@ func (c *core) notePipeline(ctx context.Context, q querier, name string, note []
 	}
 	n, err := q.exec(ctx, c.checkpointText("UPDATE {pipeline} SET note = $2 WHERE name = $1"), name, note)
 	if err == nil && n == 0 {
-		err = fmt.Errorf("no pipeline %q", name)
+		err = fmt.Errorf("the pipeline %q has no checkpoint", name)
 	}
 	return checkpointError(err)
 }

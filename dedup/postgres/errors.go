@@ -12,7 +12,7 @@ import (
 
 // errStale means that a cached partition no longer exists. The transaction is retried with the
 // current partitions.
-var errStale = errors.New("dedup/postgres: a partition was dropped meanwhile")
+var errStale = errors.New("dedup/postgres: a marker partition was dropped during the transaction")
 
 // The SQLSTATE codes and classes that decide whether a transaction is retried.
 const (

@@ -60,7 +60,7 @@ func TestGrantsOfSchemaVersion1(t *testing.T) {
 	expect("the first claim", apply(app, "1"), "onceline_window TO app")
 	c.move(3 * day)
 	expect("a later claim", apply(app, "2"))
-	if m := maintain(0, "no marker is expired"); len(m.Made) == 0 {
+	if m := maintain(0, "old markers are not deleted"); len(m.Made) == 0 {
 		t.Error("Maintain created no partition")
 	}
 

@@ -35,7 +35,7 @@ var _ dedup.PositionDriver[*sql.Tx] = (*SQL)(nil)
 // negative. [dedup.Inbox.Once] avoids that round trip for a message that has a single marker.
 func NewSQL(db *sql.DB, o Options) (*SQL, error) {
 	if db == nil {
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "dedup/postgres: no database")
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "dedup/postgres: the *sql.DB is nil")
 	}
 	s := &SQL{db: db}
 	if err := s.core.configure(o, true); err != nil {

@@ -34,7 +34,7 @@ var _ dedup.PositionDriver[pgx.Tx] = (*Store)(nil)
 // [Store.Migrate] and [Store.Verify] next. Invalid options are [broker.ErrInvalid].
 func New(db DB, o Options) (*Store, error) {
 	if db == nil {
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "dedup/postgres: no database")
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "dedup/postgres: the connection pool is nil")
 	}
 	s := &Store{db: db}
 	if err := s.core.configure(o, false); err != nil {

@@ -99,7 +99,7 @@ func verifySettings(ctx context.Context, q querier, problems *schema.Problems) e
 		return err
 	}
 	if version < 130000 {
-		problems.Add("version %d is older than 13", version/10000)
+		problems.Add("PostgreSQL %d is not supported; upgrade to 13 or later", version/10000)
 	}
 	for _, s := range []struct{ name, value, risk string }{
 		{"synchronous_commit", synchronous, "a crash loses effects whose messages were acked"},

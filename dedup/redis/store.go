@@ -63,7 +63,7 @@ func New(ctx context.Context, client rueidis.Client, o Options) (*Store, error) 
 	}
 	switch {
 	case client == nil:
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "dedup/redis: no client")
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "dedup/redis: the client is nil")
 	case o.Window < time.Millisecond || o.Timeout < 0 || strings.ContainsAny(o.Prefix, "{}"):
 		return nil, broker.Errorf(broker.ErrInvalid, nil, "dedup/redis: Window is %v, Timeout %v and Prefix %q; Window must be at least 1 ms, Timeout not negative, and Prefix without braces", o.Window, o.Timeout, o.Prefix)
 	}

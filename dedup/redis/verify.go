@@ -21,7 +21,7 @@ import (
 func (s *Store) Verify(ctx context.Context) error {
 	nodes := s.client.Nodes()
 	if len(nodes) == 0 {
-		return fmt.Errorf("%w: redis: the client knows no server", dedup.ErrLost)
+		return fmt.Errorf("%w: redis: the client has no server to check", dedup.ErrLost)
 	}
 	var errs, silent []error
 	for name, node := range nodes {
@@ -53,9 +53,9 @@ func (s *Store) verifyNode(ctx context.Context, name string, node rueidis.Client
 	case policy == "noeviction", field(info, "maxmemory") == "0":
 		return nil
 	case policy == "":
-		return fmt.Errorf("%w: redis %s: it doesn't report its maxmemory-policy; if that is noeviction, set Options.NoVerify", dedup.ErrVerify, name)
+		return fmt.Errorf("%w: redis %s: the server doesn't report its maxmemory-policy; if that is noeviction, set Options.NoVerify", dedup.ErrVerify, name)
 	default:
-		return fmt.Errorf("%w: redis %s: maxmemory-policy is %s: when memory is short, records are evicted and their messages' copies are applied again; set it to noeviction, use a server of its own, or accept that with Options.NoVerify", dedup.ErrVerify, name, policy)
+		return fmt.Errorf("%w: redis %s: maxmemory-policy is %s: when memory is short, records are evicted and their messages' copies are applied again; set it to noeviction, use a dedicated server, or accept that with Options.NoVerify", dedup.ErrVerify, name, policy)
 	}
 }
 

@@ -31,7 +31,7 @@ func (s *Store) OwnPipeline(ctx context.Context, tx *sql.Tx, name string, term i
 func (s *Store) NotePipeline(ctx context.Context, tx *sql.Tx, name string, note []byte) error {
 	n, err := affected(tx.ExecContext(ctx, "UPDATE onceline_pipeline SET note = ? WHERE name = ?", note, name))
 	if err == nil && n == 0 {
-		err = fmt.Errorf("no pipeline %q", name)
+		err = fmt.Errorf("the pipeline %q has no checkpoint", name)
 	}
 	return checkpointError(err)
 }

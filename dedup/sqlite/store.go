@@ -85,7 +85,7 @@ func Open(ctx context.Context, path string, o Options) (*Store, error) {
 		return nil, err
 	}
 	if path == "" || strings.Contains(path, ":memory:") {
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "dedup/sqlite: %q is not a file", path)
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "dedup/sqlite: %q is not the path of a file; in-memory databases are not supported", path)
 	}
 	query := url.Values{"_txlock": {"immediate"}, "_pragma": {
 		fmt.Sprintf("busy_timeout(%d)", max(o.BusyTimeout.Milliseconds(), 1)), "journal_mode(WAL)", "synchronous(FULL)", "foreign_keys(1)"}}

@@ -169,6 +169,6 @@ func (w *world) administer(f func(context.Context, broker.Conn) error) {
 		defer p.close(conn)
 		return f(ctx, conn)
 	}) {
-		w.failf(Stuck, "", "the operator's calls keep failing")
+		w.failf(Stuck, "", "the simulated operator's admin calls keep failing")
 	}
 }

@@ -55,7 +55,7 @@ func (h *host) count(what string) {
 	}
 	h.counts[what]++
 	if h.total++; h.total == busyLimit+busyPerMessage*int(h.backlog.Load()) {
-		h.journal.failf(BusyLoop, "", "%s within %v: %v\n%s", h.name, time.Since(h.since), h.counts, ownStack())
+		h.journal.failf(BusyLoop, "", "%s is in a busy loop: within %v its counts reached %v\n%s", h.name, time.Since(h.since), h.counts, ownStack())
 	}
 }
 

@@ -143,7 +143,7 @@ func (l *ledger) identify(d *broker.Delivery) (*message, *attempt) {
 	m := l.messages[d.ID]
 	n, _ := strconv.Atoi(d.Headers.Get(attemptHeader))
 	if m == nil || n < 1 || n > len(m.attempts) || d.Key != m.key || string(d.Body) != m.body() {
-		l.failf(Corrupt, d.ID, "nobody published ID %q, key %q, body %.80q, headers %v", d.ID, d.Key, d.Body, d.Headers)
+		l.failf(Corrupt, d.ID, "a delivery matches no published message: ID %q, key %q, body %.80q, headers %v", d.ID, d.Key, d.Body, d.Headers)
 		return nil, nil
 	}
 	return m, m.attempts[n-1]
@@ -236,7 +236,7 @@ func (l *ledger) applied(id string, once bool) {
 		m.effect = l.effects
 		l.progress()
 	case once:
-		l.failf(Duplicate, id, "%s took effect twice behind the inbox", id)
+		l.failf(Duplicate, id, "%s took effect twice despite the inbox", id)
 	}
 }
 

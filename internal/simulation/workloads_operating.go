@@ -134,7 +134,7 @@ func movedPartition(s *scene) {
 	s.start(strict, func(_ context.Context, p *process, m *message, _ *broker.Delivery) error {
 		time.Sleep(overlapLimit)
 		if _, still := running.Load(m); still {
-			s.failf(Overlap, m.id, "%s still handles %s, %v after %s began to", first.name, m.id, overlapLimit, p.name)
+			s.failf(Overlap, m.id, "%s is still handling %s, %v after %s began to handle it", first.name, m.id, overlapLimit, p.name)
 		}
 		return nil
 	})

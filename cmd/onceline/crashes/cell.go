@@ -159,7 +159,7 @@ func (r *cellRun) nextEventBefore(ctx context.Context, t time.Time) (event, erro
 	return r.nextEvent(quiet)
 }
 
-var errQuiet = errors.New("no event arrived in time")
+var errQuiet = errors.New("no consumer process reported an event before the timeout")
 
 func (r *cellRun) addNote(text string) {
 	if r.notes = append(r.notes, text); len(r.notes) > 20 {
@@ -226,10 +226,10 @@ func (r *cellRun) runRound(ctx context.Context, n int) error {
 		}
 		if err != nil {
 			if missing := r.unhandled(ids); len(missing) > 0 {
-				return fmt.Errorf("%w; not handled: %s", err, strings.Join(missing, ", "))
+				return fmt.Errorf("%w; messages not yet handled: %s", err, strings.Join(missing, ", "))
 			}
 			if !disturbed {
-				return fmt.Errorf("%w; no consumer reached the point", err)
+				return fmt.Errorf("%w; no consumer reached the crash point", err)
 			}
 			return err
 		}

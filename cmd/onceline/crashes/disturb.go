@@ -59,7 +59,7 @@ func (r *cellRun) freeze(ctx context.Context, n int, e event, ids []string) erro
 	for !r.replacementPaused && !r.allHandled(ids) && busy < 3 {
 		o, err := r.nextEvent(ctx)
 		if err != nil {
-			return fmt.Errorf("wait for the second consumer to take over: %w; not handled: %s", err, strings.Join(r.unhandled(ids), ", "))
+			return fmt.Errorf("wait for the second consumer to take over: %w; messages not yet handled: %s", err, strings.Join(r.unhandled(ids), ", "))
 		}
 		if o.from != other {
 			continue // an event from before the freeze

@@ -90,10 +90,10 @@ func (r *cellRun) checkEffects(ctx context.Context, result *Result) error {
 	for i := range Messages {
 		id := fmt.Sprintf("%s-%03d", r.name, i)
 		if n := effects[id]; n != 1 && !disturbed[id] {
-			result.Others = append(result.Others, fmt.Sprintf("%s %d times", id, n))
+			result.Others = append(result.Others, fmt.Sprintf("%s was applied %d times", id, n))
 		}
 		if _, listed := r.listed[id]; listed && !disturbed[id] {
-			result.Others = append(result.Others, id+" listed")
+			result.Others = append(result.Others, id+" was listed as unresolved")
 		}
 	}
 	for id := range effects {

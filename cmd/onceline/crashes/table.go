@@ -164,7 +164,7 @@ func (r *Result) Explain() string {
 		}
 	}
 	if len(r.Others) > 0 {
-		fmt.Fprintf(&b, "\n  undisturbed: %s", strings.Join(r.Others[:min(len(r.Others), 10)], ", "))
+		fmt.Fprintf(&b, "\n  wrong results for messages without a fault: %s", strings.Join(r.Others[:min(len(r.Others), 10)], ", "))
 	}
 	for _, n := range r.Notes[max(0, len(r.Notes)-5):] {
 		fmt.Fprintf(&b, "\n  %s", n)

@@ -172,7 +172,7 @@ func (g *groupOf[B]) run(ctx context.Context, o *Options, found func(Result)) {
 	for _, m := range wanted {
 		r := m.measureOnce(ctx, o, b)
 		if o.Quick && r.Err == nil && !r.Kept && !m.Exact && ctx.Err() == nil {
-			o.Progress("%s: %.3g %s misses %s; measuring again", m.Name, r.Median, m.Unit, m.Bounds())
+			o.Progress("%s: measured %.3g %s, but the promise is %s; measuring again", m.Name, r.Median, m.Unit, m.Bounds())
 			r = m.measureOnce(ctx, o, b)
 			r.Again = true
 		}

@@ -140,7 +140,7 @@ func Cloud(raw string, say func(line string)) (conformance.Target, error) {
 	raw = canonical(raw)
 	scheme, _, ok := strings.Cut(raw, "://")
 	if !ok {
-		return conformance.Target{}, fmt.Errorf("target: %w: not a URL", broker.ErrInvalid)
+		return conformance.Target{}, fmt.Errorf("target: %w: not a URL; want SCHEME://HOST", broker.ErrInvalid)
 	}
 	base, err := ByURL(raw) // this also validates the scheme
 	if err != nil {
@@ -205,14 +205,14 @@ func (r *cloudRun) start(ctx context.Context, product string) (*conformance.Inst
 	if s := sweeperOf(c); s != nil {
 		r.listed = true
 		if _, err := s.list(ctx, r.prefix); err != nil {
-			return nil, errors.Join(fmt.Errorf("list what is called %s…, which the cleanup needs: %w", r.prefix, err), c.Close(ctx))
+			return nil, errors.Join(fmt.Errorf("can't list the entities named %s…, so the run could not clean up after itself: %w", r.prefix, err), c.Close(ctx))
 		}
 	}
 	versions, model := identify(ctx, product, r.raw, c)
 	if err := c.Close(ctx); err != nil {
 		return nil, err
 	}
-	r.say("this run's entities are called " + r.prefix + "…; delete them by hand if the program is killed")
+	r.say("this run's entities are named " + r.prefix + "…; delete them by hand if the program is killed")
 	i := &conformance.Instance{
 		Open: func(ctx context.Context) (broker.Conn, error) { return broker.Open(ctx, r.raw) },
 		URL:  r.raw, Versions: versions, Model: model, Entity: r.name, Close: r.sweep,
@@ -272,18 +272,19 @@ func Bill(raw string) string {
 	case "pubsub", "nats", "kafka":
 		things = fmt.Sprintf("%d topics and as many subscriptions", probes)
 	case "rabbitmq":
-		things = fmt.Sprintf("%d queues with what belongs to them", probes)
+		things = fmt.Sprintf("%d queues with their exchanges and bindings", probes)
 	}
 	if parameter(raw, "fanout") != "" {
 		things += " and as many topics"
 	}
-	requests := "no bound of its requests is known"
+	requests := "It would send an unknown number of requests"
 	if n := requestBound(t.Broker, raw); n > 0 {
-		requests = fmt.Sprintf("at most %d requests, with bodies of less than 1 KiB but for one of the broker's limit", n)
+		requests = fmt.Sprintf("It would send at most %d requests. Message bodies are under 1 KiB, except one at the broker's size limit", n)
 	}
-	return fmt.Sprintf(`%s (%s, %s) is beyond this machine and its private networks.
-A run of all claims would make up to %s there, named %sXXXXXXXX-…,
-and delete them; %s;
-each probe ends after %s at the latest.`,
+	return fmt.Sprintf(`%s (%s, %s) is outside this machine and its private networks.
+A run of all claims would create up to %s there,
+named %sXXXXXXXX-…, and delete them at the end.
+%s.
+Each probe is limited to %s.`,
 		t.Name, scheme, host, things, cloudFamily, requests, t.ProbeWithin.Round(time.Second))
 }

@@ -37,17 +37,17 @@ func (r *cloudRun) sweep(ctx context.Context) error {
 	r.mu.Unlock()
 	left, deleted, err := r.sweepAll(ctx, given)
 	if deleted > 0 {
-		r.say(fmt.Sprintf("the cleanup deleted %d that the probes had left", deleted))
+		r.say(fmt.Sprintf("the cleanup deleted %d entities that the probes had left behind", deleted))
 	}
 	switch {
 	case err == nil && r.listed:
-		r.say("nothing called " + r.prefix + "… is left")
+		r.say("no entity named " + r.prefix + "… remains")
 		return nil
 	case err == nil:
-		r.say("the probes' entities are deleted; nobody has listed what else is called " + r.prefix + "…, such as RabbitMQ's retry queues, which expire")
+		r.say("the probes' entities are deleted; the cleanup can't list this broker's entities, so others named " + r.prefix + "… may remain, such as RabbitMQ's retry queues, which expire by themselves")
 		return nil
 	}
-	err = fmt.Errorf("LEFT BEHIND, to be deleted by hand: %s: %w", strings.Join(left, ", "), err)
+	err = fmt.Errorf("LEFT BEHIND: the cleanup failed, so delete these entities by hand: %s: %w", strings.Join(left, ", "), err)
 	r.say(err.Error())
 	return err
 }
@@ -112,7 +112,7 @@ func inParallel(n int, do func(i int) error, done func(i int, err error)) {
 }
 
 // errGone is returned by a sweeper's delete if the entity no longer exists.
-var errGone = errors.New("gone already")
+var errGone = errors.New("the entity no longer exists")
 
 // thing is a queue, topic or subscription in a cloud service's listing.
 type thing struct{ kind, name string }

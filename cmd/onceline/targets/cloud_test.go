@@ -384,7 +384,7 @@ func TestBill(t *testing.T) {
 		"sqs:///?region=eu-central-1&fifo=true":            {"sqs-fifo-cloud", "the vendor's service", "queues", "onceline-", "at most 8000 requests", "12m0s"},
 		"pubsub:///project":                                {"pubsub-cloud", "topics and as many subscriptions"},
 		"servicebus://k:secret@ns.servicebus.windows.net/": {"ns.servicebus.windows.net", "at most 18000"},
-		"nats://token-secret@nats.example.com":             {"nats-cloud", "nats.example.com", "no bound"},
+		"nats://token-secret@nats.example.com":             {"nats-cloud", "nats.example.com", "an unknown number of requests"},
 	} {
 		got := Bill(raw)
 		for _, w := range want {

@@ -96,10 +96,10 @@ func (d disturbance) inSync(ctx context.Context, e broker.Entity, nodes int) (se
 		case err == nil && r.InSync >= nodes:
 			return r, nil
 		case err == nil:
-			err = fmt.Errorf("%d of %d nodes have all of it", r.InSync, nodes)
+			err = fmt.Errorf("only %d of %d nodes are in sync", r.InSync, nodes)
 		}
 		if !sleep.For(ctx, syncPoll) {
-			return r, fmt.Errorf("replication: %w", err)
+			return r, fmt.Errorf("wait for the replicas to catch up: %w", err)
 		}
 	}
 }
@@ -127,7 +127,7 @@ func (d disturbance) kill(ctx context.Context, e broker.Entity, tell teller) err
 
 // start starts a node and waits until all replicas are in sync.
 func (d disturbance) start(ctx context.Context, e broker.Entity, n int, tell teller) error {
-	tell("node %d is started", n)
+	tell("starting node %d", n)
 	if err := d.StartNode(ctx, n); err != nil {
 		return fmt.Errorf("start node %d: %w", n, err)
 	}
@@ -138,7 +138,7 @@ func (d disturbance) start(ctx context.Context, e broker.Entity, n int, tell tel
 func (d disturbance) whole(ctx context.Context, e broker.Entity, tell teller) error {
 	r, err := d.inSync(ctx, e, clusterNodes)
 	if err == nil {
-		tell("node %d leads, %d nodes are in sync", r.Leader, r.InSync)
+		tell("node %d is the leader, and %d nodes are in sync", r.Leader, r.InSync)
 	}
 	return err
 }
@@ -161,7 +161,7 @@ func (d disturbance) cutOff(ctx context.Context, e broker.Entity, tell teller) e
 	if !lasted {
 		return context.Cause(ctx)
 	}
-	tell("node %d was joined to the others again", r.Leader)
+	tell("node %d was reconnected to the others", r.Leader)
 	return d.whole(ctx, e, tell)
 }
 

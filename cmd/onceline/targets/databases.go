@@ -96,10 +96,10 @@ func (d *Database) examine(ctx context.Context, db *servers.Database, open func(
 	const value = "committed before the kill"
 	err = with(ctx, db.URL(), open, func(c databaseClient) error {
 		if d.Version, err = c.version(ctx); err != nil {
-			return fmt.Errorf("version: %w", err)
+			return fmt.Errorf("query the server's version: %w", err)
 		}
 		if err := c.write(ctx, value); err != nil {
-			return fmt.Errorf("write: %w", err)
+			return fmt.Errorf("write the test value: %w", err)
 		}
 		return nil
 	})
@@ -112,7 +112,7 @@ func (d *Database) examine(ctx context.Context, db *servers.Database, open func(
 	return with(ctx, db.URL(), open, func(c databaseClient) error {
 		got, err := c.read(ctx)
 		if err != nil {
-			return fmt.Errorf("read after the kill: %w", err)
+			return fmt.Errorf("read the test value after the server was killed and restarted: %w", err)
 		}
 		d.Kept = got == value
 		return nil
@@ -124,7 +124,7 @@ func (d *Database) examine(ctx context.Context, db *servers.Database, open func(
 func with(ctx context.Context, url string, open func(context.Context, string) (databaseClient, error), do func(databaseClient) error) error {
 	c, err := open(ctx, url)
 	if err != nil {
-		return fmt.Errorf("connect: %w", err)
+		return fmt.Errorf("connect to the server: %w", err)
 	}
 	return errors.Join(do(c), c.close(ctx))
 }
@@ -266,7 +266,7 @@ func (c redisClient) version(ctx context.Context) (string, error) {
 	if v := said["redis_version"]; v != "" {
 		return v, nil
 	}
-	return "", errors.New("it says none")
+	return "", errors.New("the response to INFO has neither redis_version nor valkey_version")
 }
 
 func (c redisClient) write(ctx context.Context, value string) error {

@@ -163,7 +163,7 @@ func onKafka(s *sharedServer[*servers.KafkaServer], t conformance.Target, query 
 			i.Settler = settler(e, acks, clusterNodes, nil)
 		}
 		if err := warmKafka(ctx, i, "warm-"+t.Name); err != nil {
-			return nil, fmt.Errorf("the first message: %w", err)
+			return nil, fmt.Errorf("warm up Kafka with a first message: %w", err)
 		}
 		return i, nil
 	})

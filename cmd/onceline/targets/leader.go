@@ -112,7 +112,7 @@ func settler(n nodes, of holders, replicas int, urlOf func(node int) string) fun
 			if now, err := d.inSync(ctx, e, replicas); err != nil {
 				return nil, err
 			} else if now.Leader != r.Leader {
-				return nil, fmt.Errorf("the lead has moved from node %d to %d", r.Leader, now.Leader)
+				return nil, fmt.Errorf("the leader changed unexpectedly from node %d to node %d", r.Leader, now.Leader)
 			}
 			if err := others(n.PauseNode); err != nil {
 				return nil, errors.Join(err, others(n.ResumeNode))

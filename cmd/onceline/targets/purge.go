@@ -49,7 +49,7 @@ func purger(scheme string, i *conformance.Instance) func(ctx context.Context, e 
 func client[T any](c broker.Conn) (T, error) {
 	var t T
 	if !c.As(&t) {
-		return t, fmt.Errorf("the connection has no %T", t)
+		return t, fmt.Errorf("the connection does not expose an SDK client of type %T", t)
 	}
 	return t, nil
 }

@@ -104,7 +104,7 @@ func onRabbitMQ(s *sharedServer[*servers.RabbitMQServer], t conformance.Target, 
 			if t.Exclusive { // with one node's port, a client can't reach the others once that node is killed
 				i.Open = streamInstance(e, fmt.Sprintf("heartbeat=1s&max-body=%d", localRabbitBody)).Open
 				if err := warmStreams(ctx, i); err != nil {
-					return nil, fmt.Errorf("the first stream: %w", err)
+					return nil, fmt.Errorf("warm up RabbitMQ with a first stream: %w", err)
 				}
 			}
 			replicas := clusterNodes

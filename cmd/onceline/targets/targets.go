@@ -41,7 +41,7 @@ func Select(ts []conformance.Target, globs []string) ([]conformance.Target, erro
 		for i := range ts {
 			name, err := path.Match(glob, ts[i].Name)
 			if err != nil {
-				return nil, fmt.Errorf("%q: %w: not a glob", glob, broker.ErrInvalid)
+				return nil, fmt.Errorf("%q: %w: not a valid glob pattern", glob, broker.ErrInvalid)
 			}
 			product, _ := path.Match(glob, ts[i].Broker)
 			chosen[i] = chosen[i] || name || product

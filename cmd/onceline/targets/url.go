@@ -27,7 +27,7 @@ func ByURL(raw string) (conformance.Target, error) {
 	// A mem:// broker exists only inside one process, so it can't be external.
 	schemes := slices.DeleteFunc(broker.Schemes(), func(s string) bool { return s == "mem" })
 	if !ok || !slices.Contains(schemes, scheme) {
-		return conformance.Target{}, fmt.Errorf("target: %w: not a URL of a known scheme; there are: %s",
+		return conformance.Target{}, fmt.Errorf("target: %w: not a URL of a known scheme; the schemes are: %s",
 			broker.ErrInvalid, strings.Join(schemes, ", "))
 	}
 	t, err := targetOf(scheme, raw)
@@ -80,7 +80,7 @@ func targetOf(scheme, raw string) (remote, error) {
 	case "sqs":
 		switch {
 		case is("fanout", "sns") && set("high-throughput", true):
-			return remote{}, broker.Errorf(broker.ErrUnsupported, nil, "there is no target for fanout=sns with high-throughput=true")
+			return remote{}, broker.Errorf(broker.ErrUnsupported, nil, "the suite can't test fanout=sns with high-throughput=true, because no boundary is declared for that combination; remove one of the two from the URL")
 		case is("fanout", "sns") && set("fifo", true):
 			return remote{named(snsFIFOTarget(), 4*time.Second, 0), oneName(".fifo")}, nil
 		case is("fanout", "sns"):
@@ -101,7 +101,7 @@ func targetOf(scheme, raw string) (remote, error) {
 		return remote{named(pubsubTarget(), 10*time.Second, 0), oneName("")}, nil
 	case "servicebus":
 		if set("duplicate-detection", false) {
-			return remote{}, fmt.Errorf("target: %w: the boundaries of Service Bus are declared with duplicate detection: leave duplicate-detection out", broker.ErrInvalid)
+			return remote{}, fmt.Errorf("target: %w: the suite tests Service Bus only with duplicate detection on; remove duplicate-detection=false from the URL", broker.ErrInvalid)
 		}
 		if set("sessions", true) {
 			return remote{named(serviceBusSessionsTarget(), 5*time.Second, 20*time.Second), oneName("")}, nil
@@ -127,7 +127,7 @@ func targetOf(scheme, raw string) (remote, error) {
 		t.Session = duration(raw, "session", kafkaDefaultSession)
 		return remote{t, nil}, nil
 	}
-	return remote{}, fmt.Errorf("target: %w: scheme %q has no target", broker.ErrInvalid, scheme)
+	return remote{}, fmt.Errorf("target: %w: the suite has no target for the URL scheme %q", broker.ErrInvalid, scheme)
 }
 
 // named returns t, set up for a broker that is given by URL. lease and window

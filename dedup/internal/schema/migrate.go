@@ -167,7 +167,7 @@ func (ms Migrations) Pending(ctx context.Context, s Session) (Migrations, error)
 func (ms Migrations) Apply(ctx context.Context, s Session) error {
 	for _, m := range ms {
 		if err := s.Exec(ctx, m.SQL); err != nil {
-			return fmt.Errorf("to schema version %d: %w", m.Version, err)
+			return fmt.Errorf("upgrade to schema version %d: %w", m.Version, err)
 		}
 	}
 	return nil

@@ -113,7 +113,7 @@ func (w *Window) Longest(ctx context.Context, s Session) (time.Duration, error) 
 	}
 	missing, grant, err := missingGrants(ctx, s, state)
 	if slices.Contains(missing, "SELECT") {
-		slog.Warn("dedup: no marker is expired and the tables keep growing, because the windows of other stores can't be read", "remedy", grant)
+		slog.Warn("dedup: old markers are not deleted and the tables keep growing, because the windows of other stores can't be read", "remedy", grant)
 		return w.length, ErrWindowsUnreadable
 	}
 	if err != nil || !state.Has(WindowTable) {

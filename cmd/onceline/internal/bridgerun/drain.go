@@ -94,7 +94,7 @@ func (m *mover) requiredLeftovers(ctx context.Context, strict bool) (required []
 	required = append(required, own)
 	optional := func(left inspect.Leftover) {
 		if left.Found() {
-			cli.Warn(m.log, "%v, which this bridge does not move", left)
+			cli.Warn(m.log, "%v; this bridge does not move those messages", left)
 		}
 	}
 

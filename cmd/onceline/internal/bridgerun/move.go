@@ -144,7 +144,7 @@ func (m *mover) drainOutbox(ctx context.Context) error {
 			m.log.Printf("onceline: %v", err)
 		}
 		if m.f.Patience > 0 && time.Since(began) > m.f.Patience {
-			return fmt.Errorf("%w for %v: %d in the outbox: %w", bridge.ErrStuck, m.f.Patience, left.Waiting, err)
+			return fmt.Errorf("%w for %v; %d messages are waiting in the outbox: %w", bridge.ErrStuck, m.f.Patience, left.Waiting, err)
 		}
 		select { // failed rows wait for their retry, and another relay may hold the rest
 		case <-time.After(200 * time.Millisecond):

@@ -58,31 +58,31 @@ func (f *Options) validate() error {
 	case f.Topic == "":
 		return errors.New("bridge: --topic is missing")
 	case f.To == "" && f.Inbox == "":
-		return fmt.Errorf("bridge: nowhere to move to: give --to or --inbox, or set %s", ToEnv)
+		return fmt.Errorf("bridge: no destination: give --to or --inbox, or set %s", ToEnv)
 	case f.Refused != "stop" && f.Refused != "dead-letter":
 		return fmt.Errorf("bridge: --refused %q is not stop or dead-letter", f.Refused)
 	case !late:
 		return fmt.Errorf("bridge: --late %q is not stop, dead-letter or send", f.Late)
 	case f.Late != "stop" && f.Inbox != "":
-		return errors.New("bridge: --late is for a bridge without --inbox, which holds late messages in the outbox")
+		return errors.New("bridge: --late can't be combined with --inbox, because late messages are then held in the outbox")
 	case (f.Ensure || f.Group != "") && f.FromTopic == "":
 		return errors.New("bridge: --group and --ensure need --from-topic")
 	case f.FanOut && !f.Ensure:
-		return errors.New("bridge: --fan-out is for --ensure")
+		return errors.New("bridge: --fan-out needs --ensure")
 	case f.Inbox == "" && (f.Schema != "" || f.Migrate || f.Name != ""):
-		return errors.New("bridge: --schema, --migrate and --name are for --inbox")
+		return errors.New("bridge: --schema, --migrate and --name need --inbox")
 	case (f.Inbox == "" || f.To == "") && (f.Plain || f.Transactor != ""):
-		return errors.New("bridge: --no-transactions and --transactor are for --inbox with --to")
+		return errors.New("bridge: --no-transactions and --transactor need both --inbox and --to")
 	case f.Plain && f.Transactor != "":
-		return errors.New("bridge: --transactor names transactions, which --no-transactions switches off")
+		return errors.New("bridge: --transactor can't be combined with --no-transactions")
 	case f.Wait != 0 && !f.Drain:
-		return errors.New("bridge: --wait is for --drain")
+		return errors.New("bridge: --wait needs --drain")
 	case len(f.RequireEmpty) > 0 && (!f.Drain || f.Count > 0 || f.Check):
 		return errors.New("bridge: --require-empty needs --drain, without --count or --check")
 	case slices.Contains(f.RequireEmpty, ""):
-		return errors.New("bridge: --require-empty needs a name")
+		return errors.New("bridge: --require-empty needs the name of a group or subscription")
 	case f.NoPath && (f.FromPlace != "" || f.ToPlace != ""):
-		return errors.New("bridge: --from-place and --to-place are for bridge-path, which --no-path switches off")
+		return errors.New("bridge: --from-place and --to-place can't be combined with --no-path, which omits the bridge-path header")
 	case f.Batch < 1 || f.Lanes < 0 || f.InFlight < 0 || f.Hops < 1 || f.Lanes > dedup.OutboxLanes:
 		return fmt.Errorf("bridge: --batch and --hops must be above zero, --in-flight must not be negative, and --lanes must be from 1 to %d", dedup.OutboxLanes)
 	case f.Wait < 0 || f.HoldOff < 0 || f.Patience < 0 || f.Window < 0 || f.Every < 0 || f.Timeout <= 0 || f.Within <= 0 || f.Keep <= 0:

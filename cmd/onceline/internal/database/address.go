@@ -39,7 +39,7 @@ func Parse(address string) (kind audit.Dialect, where string, err error) {
 	case scheme == "mysql" || scheme == "mariadb":
 		kind = audit.MySQL
 	default:
-		return kind, "", errors.New("neither postgres://…, mysql://…, mariadb://…, sqlite://PATH nor a plain path")
+		return kind, "", errors.New("not the address of a database: want postgres://…, mysql://…, mariadb://…, sqlite://PATH or a plain path")
 	}
 	if spilled.MatchString(rest) {
 		return kind, "", errors.New("not the address of a database: / ? # and @ in a user or password must be percent-encoded, and so must @ after the host")

@@ -59,7 +59,7 @@ func Open(ctx context.Context, flag, from, schema string, migrate bool, workers 
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w", flag, err)
 	case schema != "" && kind != audit.Postgres:
-		return nil, errors.New("--schema is for PostgreSQL")
+		return nil, errors.New("--schema applies only to PostgreSQL")
 	case kind == audit.SQLite:
 		where = "sqlite://" + url.PathEscape(where)
 	}

@@ -26,9 +26,9 @@ func AtRelease(t conformance.Target, arg string) (conformance.Target, error) {
 		case !releaseNumber.MatchString(release):
 			return t, fmt.Errorf("%q: a release is a number such as 3.10 or 4.2.5", arg)
 		case t.Release != "":
-			return t, fmt.Errorf("%q: %s runs %s: name the release with %s", arg, t.Name, t.Release, t.Like)
+			return t, fmt.Errorf("%q: the target %s always runs release %s; to select another, write %s@RELEASE", arg, t.Name, t.Release, t.Like)
 		case len(t.Boundary.Earlier) == 0:
-			return t, fmt.Errorf("%q: %s is declared for only one release: %s", arg, t.Name, t.Boundary.Of)
+			return t, fmt.Errorf("%q: remove @RELEASE, because the answers of %s don't depend on the release; they are declared for %s", arg, t.Name, t.Boundary.Of)
 		}
 		t.Name, t.Release = t.Name+"@"+release, release
 	}

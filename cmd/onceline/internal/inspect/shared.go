@@ -60,7 +60,7 @@ func (d *DeadLetters) RedriveShared(ctx context.Context, c broker.Conn, count ui
 		return deadletter.Redrive(ctx, p.conn, d.From, d.Topic, o)
 	})
 	if r.OtherSource > 0 {
-		cli.Warn(stderr, "don't repeat this command: once no message of %s is left, it may move the others there", d.Topic)
+		cli.Warn(stderr, "don't repeat this command: once no dead letter of %[1]s is left, it may move the dead letters of other topics to %[1]s", d.Topic)
 	}
 	if count > 0 && uint64(r.Done) == count {
 		return p.finish(err, 0)

@@ -98,7 +98,7 @@ func messageOf(o input.Object) (broker.Message, error) {
 		switch value, header := f.text(field), m.Headers.Get(name); {
 		case value == "" || value == header:
 		case header != "":
-			f.fail(field, fmt.Errorf("the header %s has another value; change or remove that too", name))
+			f.fail(field, fmt.Errorf("the header %s has a different value; make the two equal, or remove the header", name))
 		default:
 			m.Headers = append(m.Headers, broker.Header{Key: name, Value: value})
 		}

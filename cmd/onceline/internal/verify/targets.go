@@ -24,7 +24,7 @@ func (f *Options) targets(p targets.Progress) ([]conformance.Target, error) {
 	}
 	switch {
 	case ways > 1:
-		return nil, fmt.Errorf("--local, --compose and --target exclude each other: give one of them")
+		return nil, fmt.Errorf("--local, --compose and --target can't be combined: give one of them")
 	case len(f.URLs) > 0 && f.Soak:
 		return nil, fmt.Errorf("--soak starts its own clusters, so it can't be combined with --target")
 	case f.Local:
@@ -43,7 +43,7 @@ func (f *Options) targets(p targets.Progress) ([]conformance.Target, error) {
 		ts, err := targets.Select(targets.Embedded(), f.Brokers)
 		return ts, f.suggestFlag(err)
 	case len(f.Brokers) > 0:
-		return nil, fmt.Errorf("--broker and --target exclude each other: give one of the two")
+		return nil, fmt.Errorf("--broker and --target can't be combined: give one of the two")
 	}
 	var ts []conformance.Target
 	for _, u := range f.URLs {
@@ -109,7 +109,7 @@ func byURL(url string, consent bool, p targets.Progress) (conformance.Target, er
 		return t, err
 	}
 	if !consent {
-		return conformance.Target{}, fmt.Errorf("%s\nAgree to it with --yes-this-costs-money", targets.Bill(url))
+		return conformance.Target{}, fmt.Errorf("%s\nTo accept the cost and start the run, add --yes-this-costs-money", targets.Bill(url))
 	}
 	return targets.Cloud(url, func(line string) { p(cloudStep, line) })
 }
@@ -139,7 +139,7 @@ func (f *Options) clusters(p targets.Progress) ([]conformance.Cluster, error) {
 	}
 	all := targets.Clusters(p)
 	if f.Disturbance != "" && !slices.ContainsFunc(all, func(c conformance.Cluster) bool { return slices.Contains(c.Disturbances, f.Disturbance) }) {
-		return nil, fmt.Errorf("--disturbance %q: there are %q", f.Disturbance, all[0].Disturbances)
+		return nil, fmt.Errorf("--disturbance %q is unknown; choose from %q", f.Disturbance, all[0].Disturbances)
 	}
 	cs, err := conformance.SelectClusters(all, f.Brokers)
 	if err == nil && len(cs) == 0 && !f.Local {

@@ -140,6 +140,6 @@ func (l *losingLease) LoseAnswer() func() bool { return arm(&l.lose) }
 func (l *losingLease) Complete(ctx context.Context, rs []*dedup.Reservation) {
 	l.LeaseDriver.Complete(ctx, rs)
 	if len(rs) > 0 && rs[0].Err == nil && l.lose.Swap(false) {
-		rs[0].Err = fmt.Errorf("%w: by the probe", dedup.ErrLost)
+		rs[0].Err = fmt.Errorf("%w (simulated by the probe)", dedup.ErrLost)
 	}
 }

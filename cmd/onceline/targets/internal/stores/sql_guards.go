@@ -117,7 +117,7 @@ func (c calls) apply(ctx context.Context, m message, step func(conformance.Step)
 			return nil, dedup.NotDone(err)
 		}
 		if c.lose.Swap(false) {
-			return nil, errors.New("the answer was lost by the probe")
+			return nil, errors.New("the provider's response was lost (simulated by the probe)")
 		}
 		step(conformance.Applied)
 		return []byte("done"), nil

@@ -51,7 +51,7 @@ type losing struct {
 func (l *losing) Transact(ctx context.Context, f func(*sql.Tx) error) error {
 	err := l.Store.Transact(ctx, f)
 	if err == nil && l.lose.Swap(false) {
-		return fmt.Errorf("%w: by the probe", dedup.ErrCommitUnknown)
+		return fmt.Errorf("%w (simulated by the probe)", dedup.ErrCommitUnknown)
 	}
 	return err
 }
