@@ -90,11 +90,11 @@ or skipped rows. A period without rows gives 0 if the source has rows with other
 			return f.run(cmd.Context(), cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
-	f.flags(cmd)
+	f.register(cmd)
 	return cmd
 }
 
-func (f *auditFlags) flags(cmd *cobra.Command) {
+func (f *auditFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	source := func(to *string, name, env, usage string) {
 		if env != "" {

@@ -18,7 +18,7 @@ import (
 )
 
 func newCheck() *cobra.Command {
-	var c checking
+	var c checkFlags
 	cmd := &cobra.Command{
 		Use:   "check FILE",
 		Short: "Find anomalies in a recorded message history",
@@ -54,8 +54,8 @@ checked, or a skipped kind resembles a checked one.`,
 	return cmd
 }
 
-// checking holds the flags of "onceline check".
-type checking struct {
+// checkFlags holds the flags of "onceline check".
+type checkFlags struct {
 	options history.Options
 	input   inputFlags
 	asJSON  bool
@@ -64,7 +64,7 @@ type checking struct {
 	most    int
 }
 
-func (c *checking) run(path string, in io.Reader, out io.Writer) error {
+func (c *checkFlags) run(path string, in io.Reader, out io.Writer) error {
 	for _, k := range c.ignore {
 		if !slices.Contains(history.Kinds(), history.Kind(k)) {
 			return fmt.Errorf("--ignore %s: %w: there is no such kind; the kinds are %s", k, broker.ErrInvalid, cli.Join(history.Kinds()))
@@ -120,7 +120,7 @@ const maxReport = 256 << 20
 var errNoFinding = errors.New("the report has no finding")
 
 // check checks a history, or the history of one finding in a report.
-func (c *checking) check(in io.Reader) (history.Result, error) {
+func (c *checkFlags) check(in io.Reader) (history.Result, error) {
 	if c.finding == "" {
 		o, times := c.options, c.input.times
 		o.Encoding, o.TimeUnit, o.DateOrder, o.Zone = c.input.encoding, times.Unit, times.DateOrder, times.Zone
@@ -150,7 +150,7 @@ func (c *checking) check(in io.Reader) (history.Result, error) {
 	return history.Result{}, fmt.Errorf("%w %q; give TARGET/CLAIM with a target and a claim that the run tested", errNoFinding, c.finding)
 }
 
-func (c *checking) print(out io.Writer, r *history.Result) {
+func (c *checkFlags) print(out io.Writer, r *history.Result) {
 	for _, k := range history.Kinds() {
 		n := r.Count(k)
 		if n == 0 {

@@ -133,7 +133,7 @@ func (f *crashesFlags) run(ctx context.Context, stdout, stderr io.Writer) error 
 	told := &crashProgress{w: stderr, start: time.Now(), of: len(p.Cells) + len(p.Wrong), verbose: f.verbose}
 	file, _ := stderr.(*os.File)
 	_, told.live = cli.Terminal(file)
-	p.Progress, p.Finished = told.say, told.finished
+	p.Progress, p.Finished = told.printStep, told.recordFinishedCell
 	r, err := crashes.Run(ctx, p)
 	told.end()
 	if r == nil || err != nil {
@@ -142,11 +142,11 @@ func (f *crashesFlags) run(ctx context.Context, stdout, stderr io.Writer) error 
 	if err := r.Table(stdout); err != nil {
 		return cli.Failed(err)
 	}
-	return f.conclude(stdout, r)
+	return f.printTotals(stdout, r)
 }
 
-// conclude prints the totals of the run, and returns an error if the run failed.
-func (f *crashesFlags) conclude(w io.Writer, r *crashes.Report) error {
+// printTotals prints the totals of the run, and returns an error if the run failed.
+func (f *crashesFlags) printTotals(w io.Writer, r *crashes.Report) error {
 	cells, wrong := r.Misses()
 	for _, c := range cells {
 		fmt.Fprintf(w, "✗ %s\n", c.Explain())
@@ -193,7 +193,7 @@ type crashProgress struct {
 	tenth                int
 }
 
-func (p *crashProgress) line(format string, a ...any) {
+func (p *crashProgress) printLineLocked(format string, a ...any) {
 	if p.drawn {
 		fmt.Fprint(p.w, "\r\x1b[K")
 		p.drawn = false
@@ -201,14 +201,14 @@ func (p *crashProgress) line(format string, a ...any) {
 	fmt.Fprintf(p.w, "%5.1f s  %s\n", time.Since(p.start).Seconds(), fmt.Sprintf(format, a...))
 }
 
-func (p *crashProgress) say(what string) {
+func (p *crashProgress) printStep(what string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.line("%s", what)
+	p.printLineLocked("%s", what)
 }
 
-// finished counts a finished cell, and prints it at once if it failed.
-func (p *crashProgress) finished(r *crashes.Result, w *crashes.WrongCell) {
+// recordFinishedCell counts a finished cell, and prints it at once if it failed.
+func (p *crashProgress) recordFinishedCell(r *crashes.Result, w *crashes.WrongCell) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.done++
@@ -217,7 +217,7 @@ func (p *crashProgress) finished(r *crashes.Result, w *crashes.WrongCell) {
 		p.misses++
 	}
 	if miss || p.verbose && r.NotApplicable == "" {
-		p.line("%s: %s (%.1f s)", r.Cell, r.Word(), r.Took.Seconds())
+		p.printLineLocked("%s: %s (%.1f s)", r.Cell, r.Word(), r.Took.Seconds())
 	}
 	switch tenth := 10 * p.done / p.of; {
 	case p.live:
@@ -225,7 +225,7 @@ func (p *crashProgress) finished(r *crashes.Result, w *crashes.WrongCell) {
 		p.drawn = true
 	case tenth > p.tenth:
 		p.tenth = tenth
-		p.line("%d of %d cells, %d misses", p.done, p.of, p.misses)
+		p.printLineLocked("%d of %d cells, %d misses", p.done, p.of, p.misses)
 	}
 }
 

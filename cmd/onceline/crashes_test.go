@@ -88,7 +88,7 @@ func TestCrashesConclude(t *testing.T) {
 		{crashes.Report{}, report.ExitUnknown, "0 of 0 cells"},
 	} {
 		var out bytes.Buffer
-		err := (&crashesFlags{require: []string{"mariadb"}}).conclude(&out, &c.r)
+		err := (&crashesFlags{require: []string{"mariadb"}}).printTotals(&out, &c.r)
 		var code cli.ExitCode
 		if errors.As(err, &code); int(code) != c.code || (err == nil) != (c.code == 0) || !strings.Contains(out.String(), c.says) {
 			t.Errorf("%v, want %d and %q: %s", err, c.code, c.says, out.String())

@@ -49,10 +49,10 @@ Exit codes: 0 done; 2 a wrong command line, fault or token; 3 the API is unreach
 
 const defaultControl = "http://127.0.0.1:8780"
 
-// each calls do for the broker that --broker names. If that flag is missing and
+// forEachBroker calls do for the broker that --broker names. If that flag is missing and
 // all is true, it calls do for every running broker. If the flag is missing and
 // all is false, it returns an error.
-func (f *faultFlags) each(ctx context.Context, all bool, do func(c control.Client, broker string) error) error {
+func (f *faultFlags) forEachBroker(ctx context.Context, all bool, do func(c control.Client, broker string) error) error {
 	c := control.Client{URL: cmp.Or(f.control, os.Getenv(controlVariable), defaultControl), Token: cmp.Or(f.token, os.Getenv(tokenVariable))}
 	if u, err := url.Parse(c.URL); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
 		return fmt.Errorf("--control must be a URL such as %s", defaultControl)
@@ -94,7 +94,7 @@ Kinds:
 			if _, err := spec.Parse(); err != nil {
 				return err
 			}
-			return f.each(cmd.Context(), false, func(c control.Client, broker string) error {
+			return f.forEachBroker(cmd.Context(), false, func(c control.Client, broker string) error {
 				armed, err := c.AddFault(cmd.Context(), broker, spec)
 				if err == nil {
 					fmt.Fprintln(cmd.OutOrStdout(), armed.ID)
@@ -127,7 +127,7 @@ func (f *faultFlags) newList() *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			faults := map[string][]control.ArmedFault{}
-			err := f.each(cmd.Context(), true, func(c control.Client, broker string) (err error) {
+			err := f.forEachBroker(cmd.Context(), true, func(c control.Client, broker string) (err error) {
 				faults[broker], err = c.Faults(cmd.Context(), broker)
 				return err
 			})
@@ -164,7 +164,7 @@ func (f *faultFlags) newRemove() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("%q is not the ID of a fault", args[0])
 			}
-			return f.each(cmd.Context(), false, func(c control.Client, broker string) error { return c.RemoveFault(cmd.Context(), broker, id) })
+			return f.forEachBroker(cmd.Context(), false, func(c control.Client, broker string) error { return c.RemoveFault(cmd.Context(), broker, id) })
 		},
 	}
 }
@@ -177,7 +177,7 @@ func (f *faultFlags) newClear() *cobra.Command {
 		Example: "  onceline fault clear",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return f.each(cmd.Context(), true, func(c control.Client, broker string) error { return c.ClearFaults(cmd.Context(), broker) })
+			return f.forEachBroker(cmd.Context(), true, func(c control.Client, broker string) error { return c.ClearFaults(cmd.Context(), broker) })
 		},
 	}
 }

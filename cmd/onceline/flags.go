@@ -58,7 +58,7 @@ func connect(ctx context.Context, url string) (broker.Conn, error) {
 	return c, nil
 }
 
-func closing(c broker.Conn, stderr io.Writer) {
+func closeAndLog(c broker.Conn, stderr io.Writer) {
 	ctx, cancel := context.WithTimeout(context.Background(), cli.CloseTimeout)
 	defer cancel()
 	if err := c.Close(ctx); err != nil {

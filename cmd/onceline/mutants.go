@@ -90,7 +90,7 @@ func (f *mutantsFlags) run(ctx context.Context, stdout, stderr io.Writer) error 
 	}
 	// Adapters log warnings about the injected faults, so show only errors.
 	slog.SetDefault(slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: slog.LevelError})))
-	if err := f.try(ctx, stdout, broken, &s); err != nil {
+	if err := f.runMutants(ctx, stdout, broken, &s); err != nil {
 		return err
 	}
 	if f.json {
@@ -123,8 +123,8 @@ func (f *mutantsFlags) targets() ([]targets.Broken, error) {
 	}), nil
 }
 
-// try tests the mutants of all targets concurrently, and adds the results to s.
-func (f *mutantsFlags) try(ctx context.Context, stdout io.Writer, broken []targets.Broken, s *score) error {
+// runMutants tests the mutants of all targets concurrently, and adds the results to s.
+func (f *mutantsFlags) runMutants(ctx context.Context, stdout io.Writer, broken []targets.Broken, s *score) error {
 	start := time.Now()
 	var mu sync.Mutex
 	var printed error
@@ -145,7 +145,7 @@ func (f *mutantsFlags) try(ctx context.Context, stdout io.Writer, broken []targe
 		})
 	}
 	all.Wait()
-	s.conclude(time.Since(start))
+	s.setOutcome(time.Since(start))
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
@@ -197,9 +197,9 @@ func (s *score) add(t conformance.Trial) {
 	s.Mutants = append(s.Mutants, l)
 }
 
-// conclude sets the duration and the exit code. Mutants that an interruption skipped count as
+// setOutcome sets the duration and the exit code. Mutants that an interruption skipped count as
 // undecided.
-func (s *score) conclude(took time.Duration) {
+func (s *score) setOutcome(took time.Duration) {
 	s.Seconds = took.Seconds()
 	s.Undecided = s.Tried - s.Killed - s.Survived
 	switch {

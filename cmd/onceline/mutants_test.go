@@ -114,7 +114,7 @@ func TestMutantsScore(t *testing.T) {
 		for _, x := range c.trials {
 			s.add(x)
 		}
-		s.conclude(time.Second)
+		s.setOutcome(time.Second)
 		if s.Exit != c.exit || !strings.HasPrefix(s.String(), c.score) {
 			t.Errorf("%+v: exit %d, %s", c.trials, s.Exit, s)
 		}

@@ -103,7 +103,7 @@ func (f *pubFlags) run(ctx context.Context, bodies []string, stdin io.Reader, st
 	if err != nil {
 		return err
 	}
-	defer closing(c, stderr)
+	defer closeAndLog(c, stderr)
 	if f.ensure {
 		if err := c.Ensure(opening, broker.Entity{Topic: f.topic, Window: f.window, FanOut: f.fanOut, Ordered: f.ordered}); err != nil {
 			return cli.Classify(err)
@@ -117,7 +117,7 @@ func (f *pubFlags) run(ctx context.Context, bodies []string, stdin io.Reader, st
 	// policy measure the dedup window from now, and not from that time.
 	policy := broker.RetryPolicy{Attempts: f.attempts, EventTime: f.json}
 	p := broker.NewBatcher(broker.Retry(raw, policy), 1, f.batch)
-	out := &receipts{to: stdout, json: f.json, quiet: f.quiet}
+	out := &receiptPrinter{to: stdout, json: f.json, quiet: f.quiet}
 	if !f.json && f.idPrefix == "" {
 		f.idPrefix = newPrefix()
 		fmt.Fprintf(stderr, "IDs begin with %s; to resend this input with the same IDs, add --id-prefix %s\n", f.idPrefix, f.idPrefix)
@@ -175,7 +175,7 @@ func (f *pubFlags) check() (broker.Headers, error) {
 }
 
 // publish passes each message to p. It returns the input's error, if any.
-func (f *pubFlags) publish(ctx context.Context, p *broker.Batcher, in iter.Seq2[broker.Message, error], headers broker.Headers, out *receipts) error {
+func (f *pubFlags) publish(ctx context.Context, p *broker.Batcher, in iter.Seq2[broker.Message, error], headers broker.Headers, out *receiptPrinter) error {
 	for m, err := range messages.Interruptible(ctx, in) {
 		if err != nil {
 			return fmt.Errorf("pub: input: %w", err)
@@ -203,8 +203,8 @@ func newPrefix() string {
 	return hex.EncodeToString(b[:])
 }
 
-// receipts prints the broker's verdicts, one line for each message.
-type receipts struct {
+// receiptPrinter prints the broker's verdicts, one line for each message.
+type receiptPrinter struct {
 	to          io.Writer
 	json, quiet bool
 
@@ -213,7 +213,7 @@ type receipts struct {
 	err    error // the first write error
 }
 
-func (o *receipts) add(id string, r broker.Receipt) {
+func (o *receiptPrinter) add(id string, r broker.Receipt) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !r.Verdict.OK() {
@@ -248,7 +248,7 @@ func (o *receipts) add(id string, r broker.Receipt) {
 	}
 }
 
-func (o *receipts) end() (failed int, err error) {
+func (o *receiptPrinter) end() (failed int, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.failed, o.err

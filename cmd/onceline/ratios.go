@@ -97,7 +97,7 @@ func (f *ratiosFlags) run(ctx context.Context, stdout, stderr io.Writer) error {
 	ratios.Measure(ctx, f.o, func(r ratios.Result) {
 		results = append(results, r)
 		if r.Err == nil {
-			f.o.Progress("%s: %.4g %s, %s", r.Name, r.Median, r.Unit, verdict(r))
+			f.o.Progress("%s: %.4g %s, %s", r.Name, r.Median, r.Unit, formatVerdict(r))
 		}
 	})
 	fmt.Fprintln(table, "NAME\tPROMISE\tMEDIAN\t95 %\tN\t\tWHAT")
@@ -111,7 +111,7 @@ func (f *ratiosFlags) run(ctx context.Context, stdout, stderr io.Writer) error {
 		case !r.Kept:
 			missed++
 		}
-		fmt.Fprintf(table, "%s\t%s\t%.4g\t%.4g to %.4g\t%d\t%s\t%s\n", r.Name, r.Bounds(), r.Median, r.Low, r.High, r.N, verdict(r), r.What)
+		fmt.Fprintf(table, "%s\t%s\t%.4g\t%.4g to %.4g\t%d\t%s\t%s\n", r.Name, r.Bounds(), r.Median, r.Low, r.High, r.N, formatVerdict(r), r.What)
 	}
 	if err := flushTable(table); err != nil {
 		return err
@@ -137,7 +137,7 @@ func (f *ratiosFlags) run(ctx context.Context, stdout, stderr io.Writer) error {
 	return nil
 }
 
-func verdict(r ratios.Result) string {
+func formatVerdict(r ratios.Result) string {
 	s := "MISSED"
 	if r.Kept {
 		s = "kept"

@@ -78,7 +78,7 @@ func (f *redriveFlags) run(ctx context.Context, stdout, stderr io.Writer) error 
 	if err != nil {
 		return err
 	}
-	defer closing(c, stderr)
+	defer closeAndLog(c, stderr)
 	to, err := c.OpenPublisher(ctx, f.topic)
 	if err != nil {
 		return cli.Classify(err)

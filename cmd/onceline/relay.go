@@ -141,19 +141,19 @@ func (f *relayFlags) run(ctx context.Context, stdout, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
-	defer closing(conn, stderr)
+	defer closeAndLog(conn, stderr)
 	o := dedup.RelayOptions{Workers: f.workers, Batch: f.batch, Poll: f.poll, Window: f.window, Pass: f.pass, StopTimeout: f.within,
 		ResendAfterWindow: f.resend, ErrorHook: func(err error) { log.Printf("onceline: %v", err) }}
 	if box.Listener != nil && !f.once {
 		o.Listen = box.Listener(f.topic)
 	}
 	numbers := cli.NewWriter(stdout)
-	watch, unwatch, err := f.watch(box, &o, numbers, log)
+	watch, unwatch, err := f.setUpMonitoring(box, &o, numbers, log)
 	if err != nil {
 		return err
 	}
 	defer unwatch()
-	r, err := f.relay(ctx, box, conn, o)
+	r, err := f.newRelay(ctx, box, conn, o)
 	if err != nil {
 		return err
 	}
@@ -213,10 +213,10 @@ func (f *relayFlags) run(ctx context.Context, stdout, stderr io.Writer) error {
 	return nil
 }
 
-// watch sets up metrics if --metrics is set, and a line of output per publish if
+// setUpMonitoring sets up metrics if --metrics is set, and a line of output per publish if
 // --verbose is set. Pass the relay to the returned watch function once it is
 // created, and call unwatch when it has stopped.
-func (f *relayFlags) watch(box *database.Outbox, o *dedup.RelayOptions, numbers, log *cli.Writer) (watch func(*dedup.Relay), unwatch func(), err error) {
+func (f *relayFlags) setUpMonitoring(box *database.Outbox, o *dedup.RelayOptions, numbers, log *cli.Writer) (watch func(*dedup.Relay), unwatch func(), err error) {
 	printPublish := func(dedup.RelayPublish) {}
 	if f.verbose {
 		printPublish = func(p dedup.RelayPublish) {
@@ -253,8 +253,8 @@ func (f *relayFlags) watch(box *database.Outbox, o *dedup.RelayOptions, numbers,
 	}, nil
 }
 
-// relay creates a plain relay, or a transactional one if --transactor is set.
-func (f *relayFlags) relay(ctx context.Context, box *database.Outbox, conn broker.Conn, o dedup.RelayOptions) (*dedup.Relay, error) {
+// newRelay creates a plain relay, or a transactional one if --transactor is set.
+func (f *relayFlags) newRelay(ctx context.Context, box *database.Outbox, conn broker.Conn, o dedup.RelayOptions) (*dedup.Relay, error) {
 	to, err := conn.OpenPublisher(ctx, f.topic) // with --transactor, this only checks that the topic exists
 	if err != nil {
 		return nil, cli.Classify(err)

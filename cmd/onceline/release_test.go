@@ -37,7 +37,7 @@ func TestReleases(t *testing.T) {
 		{"diff rabbitmq-stream-local rabbitmq-stream" + fenced, 0, "The release of rabbitmq-stream-local isn't known", ""},
 		{"diff nats rabbitmq-stream-3 --format markdown", 0, "The release of rabbitmq-stream-3 isn't known", ""},
 		{"diff nats rabbitmq-stream-local --require publish.batch.partial=exact", 0, "", "required"},          // all releases do
-		{"diff nats rabbitmq-classic-local --require publish.dedup.lost-response=once", 1, "is not met", ""},    // none does
+		{"diff nats rabbitmq-classic-local --require publish.dedup.lost-response=once", 1, "is not met", ""},  // none does
 		{"diff nats rabbitmq-classic-local --require deliver.redeliver.expiry=after-lease", 3, "on some", ""}, // the earlier ones do
 		{"diff nats rabbitmq-stream@4", 2, "such as 3.10", ""},
 	} {

@@ -82,7 +82,7 @@ func withBroker(cmd *cobra.Command, url string, run func(ctx context.Context, c 
 	if err != nil {
 		return err
 	}
-	defer closing(c, stderr)
+	defer closeAndLog(c, stderr)
 	defer broker.WatchErrors(c, func(err error) { cli.Warn(stderr, "%v", err) })() // a scan's caveats arrive here
 	return run(cmd.Context(), c, cmd.OutOrStdout(), stderr)
 }

@@ -134,7 +134,7 @@ func (f *subFlags) run(ctx context.Context, stdout, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
-	defer closing(c, stderr)
+	defer closeAndLog(c, stderr)
 	if f.ensure {
 		if err := c.Ensure(ctx, f.entity()); err != nil {
 			return cli.Classify(err)
@@ -163,7 +163,7 @@ func (f *subFlags) run(ctx context.Context, stdout, stderr io.Writer) error {
 // settles.
 func (f *subFlags) receive(ctx context.Context, c broker.Conn, r broker.Receiver, stdout, stderr io.Writer) (failed int, err error) {
 	ids := idWarnings{check: dedup.NewIDCheck(0), to: stderr}
-	defer ids.end()
+	defer ids.printOmittedCount()
 	warn := throttledWarnings(stderr)
 	defer broker.WatchErrors(r, warn)()
 	warned := f.namesDeadLetters()
@@ -172,7 +172,7 @@ func (f *subFlags) receive(ctx context.Context, c broker.Conn, r broker.Receiver
 		if f.count > 0 {
 			most = min(most, f.count-n)
 		}
-		ds, err := f.next(ctx, r, most, warn)
+		ds, err := f.receiveBatch(ctx, r, most, warn)
 		if err != nil {
 			return failed, err
 		}
@@ -185,7 +185,7 @@ func (f *subFlags) receive(ctx context.Context, c broker.Conn, r broker.Receiver
 			}
 		}
 		n += len(ds)
-		ids.look(ds)
+		ids.checkIDs(ds)
 		if err := f.print(ds, stdout); err != nil {
 			return failed, err // closing the receiver releases the unsettled messages
 		}
@@ -221,7 +221,7 @@ func throttledWarnings(stderr io.Writer) func(error) {
 	return func(err error) {
 		mu.Lock()
 		defer mu.Unlock()
-		if outage(err) && time.Since(last) < 10*time.Second {
+		if isOutage(err) && time.Since(last) < 10*time.Second {
 			return
 		}
 		last = time.Now()
@@ -229,13 +229,13 @@ func throttledWarnings(stderr io.Writer) func(error) {
 	}
 }
 
-func outage(err error) bool {
+func isOutage(err error) bool {
 	return errors.Is(err, broker.ErrUnavailable) || errors.Is(err, broker.ErrBusy)
 }
 
-// next receives the next batch, and keeps waiting during an outage. It returns no deliveries if
+// receiveBatch receives the next batch, and keeps waiting during an outage. It returns no deliveries if
 // none arrived within --wait.
-func (f *subFlags) next(ctx context.Context, r broker.Receiver, most int, warn func(error)) ([]broker.Delivery, error) {
+func (f *subFlags) receiveBatch(ctx context.Context, r broker.Receiver, most int, warn func(error)) ([]broker.Delivery, error) {
 	bound := ctx
 	if !f.follow {
 		var cancel context.CancelFunc
@@ -243,7 +243,7 @@ func (f *subFlags) next(ctx context.Context, r broker.Receiver, most int, warn f
 		defer cancel()
 	}
 	ds, err := r.Receive(bound, most)
-	for len(ds) == 0 && outage(err) && bound.Err() == nil {
+	for len(ds) == 0 && isOutage(err) && bound.Err() == nil {
 		warn(err)
 		if sleep.For(bound, time.Second) {
 			ds, err = r.Receive(bound, most)
@@ -332,7 +332,7 @@ type idWarnings struct {
 // idWarningsShown is how many warnings about IDs are printed in full.
 const idWarningsShown = 3
 
-func (w *idWarnings) look(ds []broker.Delivery) {
+func (w *idWarnings) checkIDs(ds []broker.Delivery) {
 	for i := range ds {
 		if warning := w.check.Look(&ds[i].Message); warning != "" {
 			if w.n++; w.n <= idWarningsShown {
@@ -342,7 +342,7 @@ func (w *idWarnings) look(ds []broker.Delivery) {
 	}
 }
 
-func (w *idWarnings) end() {
+func (w *idWarnings) printOmittedCount() {
 	if more := w.n - idWarningsShown; more > 0 {
 		fmt.Fprintf(w.to, "onceline: warning: %d more messages have IDs with such problems\n", more)
 	}

@@ -25,13 +25,13 @@ release and configuration that the adapter's declaration describes. An older ser
 with the declaration for its own release.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var all []listed
+			var all []targetRow
 			for _, from := range []struct {
 				flag string
 				ts   []conformance.Target
 			}{{"", targets.Embedded()}, {"--local", targets.Local(nil)}, {"--compose", targets.Compose()}} {
 				for _, t := range from.ts {
-					all = append(all, listed{t.Name, t.Broker, from.flag, explain.ReleaseBoundary(t).Of})
+					all = append(all, targetRow{t.Name, t.Broker, from.flag, explain.ReleaseBoundary(t).Of})
 				}
 			}
 			out := cmd.OutOrStdout()
@@ -50,8 +50,8 @@ with the declaration for its own release.`,
 	return cmd
 }
 
-// listed is one row of "onceline targets".
-type listed struct {
+// targetRow is one row of "onceline targets".
+type targetRow struct {
 	Name   string `json:"name"`
 	Broker string `json:"broker"`
 	Flag   string `json:"flag"` // the flag of verify that selects it; empty if it is embedded

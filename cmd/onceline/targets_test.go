@@ -18,7 +18,7 @@ func TestTargets(t *testing.T) {
 		t.Error(code, stderr)
 	}
 	stdout, _, _ = onceline(t.Context(), "targets", "--json")
-	var all []listed
+	var all []targetRow
 	if err := json.Unmarshal([]byte(stdout), &all); err != nil || len(all) < 40 {
 		t.Error(err, len(all))
 	}

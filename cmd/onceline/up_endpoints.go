@@ -30,17 +30,17 @@ type readiness struct {
 
 // endpoint is how to connect to a broker that up runs.
 type endpoint struct {
-	Broker  string     `json:"broker"`
-	Real    bool       `json:"real"`    // the vendor's own server, not an emulator
-	URL     string     `json:"url"`     // for Onceline
-	Address string     `json:"address"` // host:port
-	Env     []variable `json:"env"`
+	Broker  string        `json:"broker"`
+	Real    bool          `json:"real"`    // the vendor's own server, not an emulator
+	URL     string        `json:"url"`     // for Onceline
+	Address string        `json:"address"` // host:port
+	Env     []envVariable `json:"env"`
 }
 
-// variable is an environment variable for connecting to a broker. Its name is
+// envVariable is an environment variable for connecting to a broker. Its name is
 // the one that the vendor's SDK reads, or a conventional name if the SDK reads
 // none.
-type variable struct {
+type envVariable struct {
 	Name  string `json:"name"`
 	Value string `json:"value"`
 }
@@ -56,26 +56,26 @@ func endpointOf(e localstack.Emulator, c *configfile.Config) endpoint {
 	}
 	switch e.Name() {
 	case localstack.SQSName:
-		end.Env = []variable{{"AWS_ENDPOINT_URL_SQS", "http://" + authority}, {"AWS_ENDPOINT_URL_SNS", "http://" + authority},
+		end.Env = []envVariable{{"AWS_ENDPOINT_URL_SQS", "http://" + authority}, {"AWS_ENDPOINT_URL_SNS", "http://" + authority},
 			{"AWS_REGION", cmp.Or(c.Region, "us-east-1")}, {"AWS_ACCESS_KEY_ID", "local"}, {"AWS_SECRET_ACCESS_KEY", "local"}}
 	case localstack.PubSubName:
 		project := cmp.Or(c.Project, localstack.Project)
 		end.URL = strings.Replace(end.URL, authority+"/"+localstack.Project, authority+"/"+project, 1)
-		end.Env = []variable{{"PUBSUB_EMULATOR_HOST", authority}, {"PUBSUB_PROJECT_ID", project}}
+		end.Env = []envVariable{{"PUBSUB_EMULATOR_HOST", authority}, {"PUBSUB_PROJECT_ID", project}}
 	case localstack.ServiceBusName:
-		end.Env = []variable{{"SERVICEBUS_CONNECTION_STRING", fmt.Sprintf("Endpoint=sb://%s;SharedAccessKeyName=%s;SharedAccessKey=%s;UseDevelopmentEmulator=true;",
+		end.Env = []envVariable{{"SERVICEBUS_CONNECTION_STRING", fmt.Sprintf("Endpoint=sb://%s;SharedAccessKeyName=%s;SharedAccessKey=%s;UseDevelopmentEmulator=true;",
 			e.Address(), cmp.Or(login.User, "RootManageSharedAccessKey"), cmp.Or(login.Password, "SAS_KEY_VALUE"))}}
 	case localstack.RabbitMQName:
 		if !configured {
 			authority = "guest:guest@" + authority
 		}
-		end.Env = []variable{{"AMQP_URL", "amqp://" + authority + "/%2F"}, {"RABBITMQ_STREAM_URL", "rabbitmq-stream://" + authority + "/"}}
+		end.Env = []envVariable{{"AMQP_URL", "amqp://" + authority + "/%2F"}, {"RABBITMQ_STREAM_URL", "rabbitmq-stream://" + authority + "/"}}
 	case localstack.NATSName:
-		end.Env = []variable{{"NATS_URL", "nats://" + authority}}
+		end.Env = []envVariable{{"NATS_URL", "nats://" + authority}}
 	case localstack.KafkaName:
-		end.Env = []variable{{"KAFKA_BOOTSTRAP_SERVERS", e.Address()}}
+		end.Env = []envVariable{{"KAFKA_BOOTSTRAP_SERVERS", e.Address()}}
 		if configured {
-			end.Env = append(end.Env, variable{"KAFKA_SASL_USERNAME", login.User}, variable{"KAFKA_SASL_PASSWORD", login.Password})
+			end.Env = append(end.Env, envVariable{"KAFKA_SASL_USERNAME", login.User}, envVariable{"KAFKA_SASL_PASSWORD", login.Password})
 		}
 	}
 	return end
@@ -86,7 +86,7 @@ func (f *upFlags) print(w io.Writer, r readiness) error {
 		return r.encode(w)
 	}
 	var out strings.Builder
-	section := func(heading string, env []variable) {
+	section := func(heading string, env []envVariable) {
 		prefix := "export "
 		if !f.env {
 			prefix = "  "
@@ -103,9 +103,9 @@ func (f *upFlags) print(w io.Writer, r readiness) error {
 		}
 		section(fmt.Sprintf("%s (%s)\n  onceline    %s\n", e.Broker, kind, e.URL), e.Env)
 	}
-	env := []variable{{controlVariable, r.Control}}
+	env := []envVariable{{controlVariable, r.Control}}
 	if r.Token != "" && r.Token != os.Getenv(tokenVariable) { // keep the user's own token out of logs
-		env = append(env, variable{tokenVariable, r.Token})
+		env = append(env, envVariable{tokenVariable, r.Token})
 	}
 	section("control API\n", env)
 	_, err := io.WriteString(w, out.String())

@@ -16,8 +16,8 @@ import (
 func Run(t *testing.T, f func(t *testing.T)) {
 	t.Helper()
 	if race {
-		narrow()
-		defer widen()
+		limitToOneProcessor()
+		defer restoreProcessors()
 	}
 	synctest.Test(t, f)
 }
@@ -28,7 +28,7 @@ var processors struct {
 	before  int
 }
 
-func narrow() {
+func limitToOneProcessor() {
 	p := &processors
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -37,7 +37,7 @@ func narrow() {
 	}
 }
 
-func widen() {
+func restoreProcessors() {
 	p := &processors
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -89,7 +89,7 @@ func (c *Chaos) add(e localstack.Emulator) error {
 	t := &tally{emulator: e, events: map[Kind]int{}, entities: map[string]bool{}}
 	c.brokers = append(c.brokers, t)
 	target.SetupFaults(func(faults *fault.Set) {
-		s := &source{chaos: c, tally: t, broker: e.Name(), profile: p, schedules: map[string]*schedule{}, allowed: map[offer]bool{}}
+		s := &injector{chaos: c, tally: t, broker: e.Name(), profile: p, schedules: map[string]*schedule{}, allowed: map[offer]bool{}}
 		faults.SetDeviator(s)
 		for _, api := range p.ackAPIs { // first, so that no other fault hides an ack
 			faults.Inject(fault.Fault{Op: fault.Settle, API: api, Kind: fault.Cut, Trigger: ackTrigger{s}}, nil)
@@ -103,8 +103,8 @@ func (c *Chaos) add(e localstack.Emulator) error {
 	return nil
 }
 
-// source decides when to inject events into one emulator.
-type source struct {
+// injector decides when to inject events into one emulator.
+type injector struct {
 	chaos   *Chaos
 	tally   *tally
 	broker  string
@@ -130,10 +130,10 @@ type schedule struct {
 	seen, next, hits int
 }
 
-// due counts one opportunity for an event. It returns the opportunity's number,
+// nextEventDue counts one opportunity for an event. It returns the opportunity's number,
 // and whether to inject the event now. If sparse is set, the gap doubles after
 // each event, and there are at most maxCuts events.
-func (s *source) due(kind Kind, entity string, sparse bool) (n int, hit bool) {
+func (s *injector) nextEventDue(kind Kind, entity string, sparse bool) (n int, hit bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key := s.broker + " " + string(kind) + " " + entity
@@ -160,12 +160,12 @@ func (s *source) due(kind Kind, entity string, sparse bool) (n int, hit bool) {
 }
 
 // Deviate implements fault.Deviator.
-func (s *source) Deviate(d fault.Deviation, at fault.Site) bool {
+func (s *injector) Deviate(d fault.Deviation, at fault.Site) bool {
 	r := deviationRules[d]
 	if !s.allows(offer{d, at.Ordered, at.ExactlyOnce}) {
 		return false
 	}
-	_, hit := s.due(r.kind, at.Entity, d == fault.Rebalance) // a rebalance takes seconds
+	_, hit := s.nextEventDue(r.kind, at.Entity, d == fault.Rebalance) // a rebalance takes seconds
 	if hit {
 		s.record(r.kind, fmt.Sprintf("%s, message %s: %s", at.Entity, at.Message, r.detail))
 	}
@@ -174,7 +174,7 @@ func (s *source) Deviate(d fault.Deviation, at fault.Site) bool {
 
 // NoteDelivery counts a delivery and reports it to the supervisor.
 // fault.Set.NoteDelivery calls it.
-func (s *source) NoteDelivery(entity string, redelivered bool) {
+func (s *injector) NoteDelivery(entity string, redelivered bool) {
 	s.tally.addDelivery(entity, redelivered)
 	if sup := s.chaos.supervisor.Load(); sup != nil {
 		sup.noteDelivery()
@@ -182,12 +182,12 @@ func (s *source) NoteDelivery(entity string, redelivered bool) {
 }
 
 // record counts and logs an event.
-func (s *source) record(kind Kind, detail string) {
+func (s *injector) record(kind Kind, detail string) {
 	s.tally.addEvent(kind)
 	s.chaos.log(Event{s.broker, kind, detail})
 }
 
-func (s *source) allows(o offer) bool {
+func (s *injector) allows(o offer) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	allowed, known := s.allowed[o]
@@ -199,7 +199,7 @@ func (s *source) allows(o offer) bool {
 }
 
 // ackTrigger lets the supervisor kill the service at an ack. If it fires, the ack is lost.
-type ackTrigger struct{ *source }
+type ackTrigger struct{ *injector }
 
 func (t ackTrigger) Fire() bool {
 	sup := t.chaos.supervisor.Load()
@@ -208,13 +208,13 @@ func (t ackTrigger) Fire() bool {
 
 // trigger is the fault.Trigger of one rule.
 type trigger struct {
-	*source
+	*injector
 	rule rule
 }
 
 func (t *trigger) Fire() bool {
 	cuts := t.rule.fault.Cut || t.rule.fault.Kind == fault.Cut
-	n, hit := t.due(t.rule.kind, "", cuts && !t.profile.connectionPerRequest)
+	n, hit := t.nextEventDue(t.rule.kind, "", cuts && !t.profile.connectionPerRequest)
 	if hit {
 		t.record(t.rule.kind, fmt.Sprintf("%s %d: %s", t.rule.fault.Op, n, t.rule.detail))
 	}

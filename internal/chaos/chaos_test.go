@@ -13,9 +13,9 @@ import (
 // The events' effects on clients are tested in internal/simulation, which has every broker mode.
 
 func hits(seed uint64, opportunities int, sparse bool) (at []int) {
-	s := &source{chaos: &Chaos{seed: seed}, schedules: map[string]*schedule{}}
+	s := &injector{chaos: &Chaos{seed: seed}, schedules: map[string]*schedule{}}
 	for range opportunities {
-		if n, hit := s.due(Duplicate, "orders", sparse); hit {
+		if n, hit := s.nextEventDue(Duplicate, "orders", sparse); hit {
 			at = append(at, n)
 		}
 	}

@@ -67,8 +67,8 @@ var (
 		fault.Fault{Op: fault.Settle, Kind: fault.Cut}}
 )
 
-// only narrows a rule to one operation of the protocol.
-func (r rule) only(api string) rule {
+// forOperation narrows a rule to one operation of the protocol.
+func (r rule) forOperation(api string) rule {
 	r.fault.API = api
 	return r
 }
@@ -100,7 +100,7 @@ func (p profile) requestRules() (rules []rule) {
 	return rules
 }
 
-func always(b func() boundary.Boundary) func(bool, bool) boundary.Boundary {
+func fixedBoundary(b func() boundary.Boundary) func(bool, bool) boundary.Boundary {
 	return func(bool, bool) boundary.Boundary { return b() }
 }
 
@@ -115,14 +115,14 @@ var profiles = map[string]profile{
 		candidates: []rule{throttle, lostPublishResponse, lostDelivery, lostAckResponse}},
 	localstack.PubSubName: {boundary: pubsubBoundary, ackAPIs: []string{"Acknowledge"},
 		candidates: []rule{throttle, lostPublishResponse, lostDelivery, lostAckResponse}},
-	localstack.ServiceBusName: {boundary: always(servicebus.BoundaryQueue), ackAPIs: []string{"disposition", "com.microsoft:update-disposition"},
+	localstack.ServiceBusName: {boundary: fixedBoundary(servicebus.BoundaryQueue), ackAPIs: []string{"disposition", "com.microsoft:update-disposition"},
 		candidates: []rule{throttle, lostPublishResponse, lostAckResponse}},
-	localstack.RabbitMQName: {boundary: always(rabbitmq.BoundaryQuorum), ackAPIs: []string{""},
+	localstack.RabbitMQName: {boundary: fixedBoundary(rabbitmq.BoundaryQuorum), ackAPIs: []string{""},
 		candidates: []rule{throttle, lostPublishResponse, lostAckResponse, lostAckWithConnection}},
-	localstack.NATSName: {boundary: always(nats.Boundary), ackAPIs: []string{""},
+	localstack.NATSName: {boundary: fixedBoundary(nats.Boundary), ackAPIs: []string{""},
 		candidates: []rule{throttle, lostPublishResponse, lostAckResponse}},
-	localstack.KafkaName: {boundary: always(kafka.GroupBoundary), ackAPIs: []string{""},
-		candidates: []rule{throttle, lostPublishResponse, lostDelivery.only("Fetch"), lostAckResponse.only("OffsetCommit")}},
+	localstack.KafkaName: {boundary: fixedBoundary(kafka.GroupBoundary), ackAPIs: []string{""},
+		candidates: []rule{throttle, lostPublishResponse, lostDelivery.forOperation("Fetch"), lostAckResponse.forOperation("OffsetCommit")}},
 }
 
 func sqsBoundary(fifo, _ bool) boundary.Boundary {

@@ -38,7 +38,7 @@ func (c *Times) Date(s string) (time.Time, error) {
 	if m == nil {
 		return bad()
 	}
-	year, month, day, err := c.civil(m[1], m[2], m[3], m[4])
+	year, month, day, err := c.resolveDateOrder(m[1], m[2], m[3], m[4])
 	if err != nil {
 		return time.Time{}, fmt.Errorf("%s %w", Quote(s), err)
 	}
@@ -65,10 +65,10 @@ func (c *Times) Date(s string) (time.Time, error) {
 	return time.Date(year, time.Month(month), day, hour, minute, second, nanos, zone), nil
 }
 
-// civil works out which of a date's three parts are the year, the month and the
+// resolveDateOrder works out which of a date's three parts are the year, the month and the
 // day. sep is the separator after the first part. The month is 0 if the parts
 // don't form a date.
-func (c *Times) civil(a, sep, b, last string) (year, month, day int, err error) {
+func (c *Times) resolveDateOrder(a, sep, b, last string) (year, month, day int, err error) {
 	if len(a) == 4 && atoi(a) > 0 {
 		return atoi(a), cmp.Or(monthNamed(b), atoi(b)), atoi(last), nil
 	}

@@ -129,7 +129,7 @@ func (j *JSON) Next() (Object, error) {
 		case err == io.EOF && !j.inArray:
 			return nil, io.EOF
 		case err != nil:
-			return nil, j.truncated(err)
+			return nil, j.truncationError(err)
 		case c == '[' && !j.inArray:
 			j.skip()
 			j.inArray, j.elements, j.begun = true, 0, true
@@ -150,7 +150,7 @@ func (j *JSON) Next() (Object, error) {
 		first := !j.begun
 		j.begun = true
 		j.elements++
-		if unwrapped, err := j.members(first, false); err != nil {
+		if unwrapped, err := j.readMembers(first, false); err != nil {
 			return nil, err
 		} else if unwrapped {
 			continue
@@ -165,13 +165,13 @@ func (j *JSON) Next() (Object, error) {
 func (j *JSON) beginObject() error {
 	c, err := j.peek()
 	if err != nil {
-		return j.truncated(err)
+		return j.truncationError(err)
 	}
 	if j.start = j.line; c == '{' {
 		j.skip()
 		return nil
 	}
-	v, err := j.scan()
+	v, err := j.scanValue()
 	if err != nil {
 		return err
 	}
@@ -184,7 +184,7 @@ func (j *JSON) endArray() error {
 	if j.inArray = false; !j.unwrapped {
 		return nil
 	}
-	if _, err := j.members(false, true); err != nil {
+	if _, err := j.readMembers(false, true); err != nil {
 		return err
 	}
 	j.Envelope = append(j.Envelope, j.object...)
@@ -197,10 +197,10 @@ func (j *JSON) endArray() error {
 	return nil
 }
 
-// members reads an object's members into j.object. If mayUnwrap is set, it stops
+// readMembers reads an object's members into j.object. If mayUnwrap is set, it stops
 // at the start of an array that Unwrap selects, and returns true. resume
 // continues with the members after that array.
-func (j *JSON) members(mayUnwrap, resume bool) (unwrapped bool, err error) {
+func (j *JSON) readMembers(mayUnwrap, resume bool) (unwrapped bool, err error) {
 	for more := resume; ; more = true {
 		if more {
 			if c, err := j.expect(",}"); err != nil || c == '}' {
@@ -210,16 +210,16 @@ func (j *JSON) members(mayUnwrap, resume bool) (unwrapped bool, err error) {
 		c, err := j.peek()
 		switch {
 		case err != nil:
-			return false, j.truncated(err)
+			return false, j.truncationError(err)
 		case c == '}' && !more:
 			j.skip()
 			return false, nil
 		case c != '"':
-			return false, j.unexpected("a field name in double quotes", c)
+			return false, j.unexpectedByteError("a field name in double quotes", c)
 		case len(j.object) == MaxFields:
 			return false, Errorf(j.start, "the object has more than %d fields", MaxFields)
 		}
-		key, err := j.value()
+		key, err := j.readValue()
 		if err != nil {
 			return false, err
 		}
@@ -231,7 +231,7 @@ func (j *JSON) members(mayUnwrap, resume bool) (unwrapped bool, err error) {
 			return false, err
 		}
 		if c, err = j.peek(); err != nil {
-			return false, j.truncated(err)
+			return false, j.truncationError(err)
 		}
 		if mayUnwrap && c == '[' && j.Unwrap != nil && j.Unwrap(name, j.object) {
 			j.skip()
@@ -239,7 +239,7 @@ func (j *JSON) members(mayUnwrap, resume bool) (unwrapped bool, err error) {
 			j.inArray, j.elements, j.unwrapped = true, 0, true
 			return true, nil
 		}
-		v, err := j.value()
+		v, err := j.readValue()
 		if err != nil {
 			return false, err
 		}
@@ -295,33 +295,33 @@ func (j *JSON) skip() { _, _ = j.in.ReadByte() }
 func (j *JSON) expect(oneOf string) (byte, error) {
 	c, err := j.peek()
 	if err != nil {
-		return 0, j.truncated(err)
+		return 0, j.truncationError(err)
 	}
 	if strings.IndexByte(oneOf, c) < 0 {
-		return 0, j.unexpected("'"+strings.Join(strings.Split(oneOf, ""), "' or '")+"'", c)
+		return 0, j.unexpectedByteError("'"+strings.Join(strings.Split(oneOf, ""), "' or '")+"'", c)
 	}
 	j.skip()
 	return c, nil
 }
 
-func (j *JSON) unexpected(want string, c byte) error {
+func (j *JSON) unexpectedByteError(want string, c byte) error {
 	if j.start != j.line && j.start > 0 {
 		return Errorf(j.line, "invalid JSON: want %s, found %q (after the object that starts on line %d)", want, c, j.start)
 	}
 	return Errorf(j.line, "invalid JSON: want %s, found %q", want, c)
 }
 
-func (j *JSON) truncated(err error) error {
+func (j *JSON) truncationError(err error) error {
 	if err == io.EOF {
 		return Errorf(max(j.start, 1), "invalid JSON: the input ends before the closing bracket; it may be truncated")
 	}
 	return err
 }
 
-// value reads and validates the next value.
-func (j *JSON) value() (Value, error) {
+// readValue reads and validates the next value.
+func (j *JSON) readValue() (Value, error) {
 	line := j.line
-	v, err := j.scan()
+	v, err := j.scanValue()
 	if err != nil || json.Valid(v) {
 		return v, err
 	}
@@ -332,9 +332,9 @@ func (j *JSON) value() (Value, error) {
 	return nil, Errorf(line, "invalid JSON: %w", err)
 }
 
-// scan reads the next value without validating it. It finds the value's end from
+// scanValue reads the next value without validating it. It finds the value's end from
 // quotes and brackets.
-func (j *JSON) scan() (Value, error) {
+func (j *JSON) scanValue() (Value, error) {
 	begin, depth := len(j.buf), 0
 	for quoted, escaped, done := false, false, false; !done; {
 		c, err := j.in.ReadByte()

@@ -33,7 +33,7 @@ func GuessLines(r io.Reader) (*Lines, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, mark := detect(head, ""); mark != 2 && string(head) != gzipMagic {
+	if _, mark := detectEncoding(head, ""); mark != 2 && string(head) != gzipMagic {
 		return l, nil
 	}
 	if head, err = l.in.Peek(bufferSize); err != nil && err != io.EOF {
@@ -43,7 +43,7 @@ func GuessLines(r io.Reader) (*Lines, error) {
 	if err != nil {
 		return l, nil
 	}
-	if first, err := sample.ReadSlice('\n'); err != nil && err != bufio.ErrBufferFull || !printable(first) {
+	if first, err := sample.ReadSlice('\n'); err != nil && err != bufio.ErrBufferFull || !isPrintable(first) {
 		return l, nil
 	}
 	text, err := Decode(l.in, "")
@@ -53,8 +53,8 @@ func GuessLines(r io.Reader) (*Lines, error) {
 	return NewLines(text), nil
 }
 
-// printable reports whether b is UTF-8 without control characters other than white space.
-func printable(b []byte) bool {
+// isPrintable reports whether b is UTF-8 without control characters other than white space.
+func isPrintable(b []byte) bool {
 	return utf8.Valid(b) && !bytes.ContainsFunc(b, func(r rune) bool { return r < ' ' && r != '\t' && r != '\r' && r != '\n' })
 }
 
@@ -80,7 +80,7 @@ func (l *Lines) Next() ([]byte, error) {
 		}
 	}
 	line := l.buf
-	if l.n++; l.n == 1 && l.guess && printable(line) {
+	if l.n++; l.n == 1 && l.guess && isPrintable(line) {
 		line = bytes.TrimPrefix(line, []byte(bom))
 		l.trimCR = bytes.HasSuffix(line, []byte("\r"))
 	}

@@ -65,7 +65,7 @@ func NewTable(text *bufio.Reader, wanted []string) (*Table, error) {
 	}
 	var closest *ColumnError
 	for best := -1; t.TitleLines <= maxTitleLines; {
-		record, err := t.record()
+		record, err := t.readRecord()
 		if err == io.EOF {
 			break
 		} else if err != nil {
@@ -76,7 +76,7 @@ func NewTable(text *bufio.Reader, wanted []string) (*Table, error) {
 			if err != nil {
 				continue
 			}
-			columns, missing, err := match(header, wanted)
+			columns, missing, err := matchColumns(header, wanted)
 			if len(missing) == 0 {
 				if err != nil {
 					return nil, &Error{t.line, err}
@@ -101,12 +101,12 @@ func NewTable(text *bufio.Reader, wanted []string) (*Table, error) {
 	return nil, closest
 }
 
-// match finds the wanted columns in a header.
-func match(header, wanted []string) (columns []int, missing []string, err error) {
+// matchColumns finds the wanted columns in a header.
+func matchColumns(header, wanted []string) (columns []int, missing []string, err error) {
 	for _, name := range wanted {
 		same := func(h string) bool { return h == name }
-		if folded := fold(name); !slices.Contains(header, name) && folded != "" {
-			same = func(h string) bool { return len(h) < 1024 && fold(h) == folded }
+		if folded := normalizeColumnName(name); !slices.Contains(header, name) && folded != "" {
+			same = func(h string) bool { return len(h) < 1024 && normalizeColumnName(h) == folded }
 		}
 		i := slices.IndexFunc(header, same)
 		if i < 0 {
@@ -119,8 +119,8 @@ func match(header, wanted []string) (columns []int, missing []string, err error)
 	return columns, missing, err
 }
 
-// fold removes the differences that do not matter in a column name.
-func fold(name string) string {
+// normalizeColumnName removes the differences that do not matter in a column name.
+func normalizeColumnName(name string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsSpace(r) || r == '_' || r == '-' {
 			return -1
@@ -143,7 +143,7 @@ func (t *Table) Line() int { return t.line }
 // "". Blank rows and repeats of the header are skipped.
 func (t *Table) Next() ([]string, error) {
 	for {
-		record, err := t.record()
+		record, err := t.readRecord()
 		if err != nil {
 			return nil, err
 		}
@@ -154,12 +154,12 @@ func (t *Table) Next() ([]string, error) {
 		if err != nil {
 			return nil, &Error{t.line, err}
 		}
-		if blank(row) || slices.EqualFunc(row, t.header, func(a, b string) bool { return strings.TrimSpace(a) == strings.TrimSpace(b) }) {
+		if allBlank(row) || slices.EqualFunc(row, t.header, func(a, b string) bool { return strings.TrimSpace(a) == strings.TrimSpace(b) }) {
 			continue
 		}
 		// Spreadsheets add empty cells at the end of some lines.
 		n := min(len(row), len(t.header))
-		if !blank(row[n:]) || !blank(t.header[n:]) {
+		if !allBlank(row[n:]) || !allBlank(t.header[n:]) {
 			return nil, Errorf(t.line, "the header has %d fields, but this row has %d: %s", len(t.header), len(row), Quote(record))
 		}
 		values := make([]string, len(t.columns))
@@ -175,13 +175,13 @@ func (t *Table) Next() ([]string, error) {
 	}
 }
 
-func blank(fields []string) bool {
+func allBlank(fields []string) bool {
 	return !slices.ContainsFunc(fields, func(s string) bool { return strings.TrimSpace(s) != "" })
 }
 
-// record returns the next non-blank line. If a quoted value spans several lines,
+// readRecord returns the next non-blank line. If a quoted value spans several lines,
 // the result includes all of them.
-func (t *Table) record() (string, error) {
+func (t *Table) readRecord() (string, error) {
 	var record strings.Builder
 	for open := false; ; {
 		line, err := t.lines.Next()
@@ -201,7 +201,7 @@ func (t *Table) record() (string, error) {
 		}
 		record.Write(line)
 		if bytes.Count(line, []byte(`"`))%2 == 1 {
-			open = !open && t.quoted(record.String(), t.seps)
+			open = !open && t.hasQuotedField(record.String(), t.seps)
 		}
 		if !open {
 			return record.String(), nil
@@ -209,9 +209,9 @@ func (t *Table) record() (string, error) {
 	}
 }
 
-// quoted reports whether a field of the record starts with a quote. Aligned tables have
+// hasQuotedField reports whether a field of the record starts with a quote. Aligned tables have
 // no quoting.
-func (t *Table) quoted(record, seps string) bool {
+func (t *Table) hasQuotedField(record, seps string) bool {
 	if t.padded && seps == "|" {
 		return false
 	}
@@ -230,7 +230,7 @@ func (t *Table) split(record string, sep rune, trim bool) ([]string, error) {
 	if strings.Count(record, string(sep)) >= MaxFields {
 		return nil, fmt.Errorf("the row has more than %d separators", MaxFields)
 	}
-	if !t.quoted(record, string(sep)) {
+	if !t.hasQuotedField(record, string(sep)) {
 		return strings.Split(record, string(sep)), nil
 	}
 	t.buf.Reset(strings.NewReader(record))

@@ -110,7 +110,7 @@ func Decode(r io.Reader, name string) (*bufio.Reader, error) {
 	if what, ok := unsupported[string(head)]; ok {
 		return nil, Errorf(1, "the file is %s", what)
 	}
-	enc, mark := detect(head, name)
+	enc, mark := detectEncoding(head, name)
 	_, _ = in.Discard(mark) // these bytes are buffered
 	if enc == unicode.UTF8 {
 		return in, nil
@@ -129,9 +129,9 @@ func peekLine(in *bufio.Reader, n int) (head []byte, err error) {
 	return head, err
 }
 
-// detect returns the encoding of text that starts with head, and the length of its byte
+// detectEncoding returns the encoding of text that starts with head, and the length of its byte
 // order mark.
-func detect(head []byte, name string) (encoding.Encoding, int) {
+func detectEncoding(head []byte, name string) (encoding.Encoding, int) {
 	little, big := unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM), unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM)
 	for _, e := range []struct {
 		mark string

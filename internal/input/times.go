@@ -111,7 +111,7 @@ func (c *Times) Parse(s string) (time.Time, error) {
 	seconds := n / float64(PerSecond[unit])
 	switch unit {
 	case compactDate:
-		return c.compact(s)
+		return c.parseCompactDate(s)
 	case "excel":
 		seconds = (n - 25569) * 86400 // day 25569 is 1970-01-01
 	}
@@ -140,7 +140,7 @@ func (c *Times) unitFor(s string, n float64) (string, error) {
 			return "", fmt.Errorf("%s could be a spreadsheet's day number or seconds; give --time-unit excel or --time-unit s", s)
 		}
 		c.unit = own
-		if t, err := c.compact(s); err == nil && t.Year() >= 1970 && t.Year() < 2100 {
+		if t, err := c.parseCompactDate(s); err == nil && t.Year() >= 1970 && t.Year() < 2100 {
 			c.unit = compactDate
 		}
 	}
@@ -153,7 +153,7 @@ func (c *Times) unitFor(s string, n float64) (string, error) {
 	return c.unit, nil
 }
 
-func (c *Times) compact(s string) (time.Time, error) {
+func (c *Times) parseCompactDate(s string) (time.Time, error) {
 	layout := "20060102150405"
 	if len(s) == 8 {
 		layout = layout[:8]

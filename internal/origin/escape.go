@@ -16,13 +16,13 @@ const escapedPrefix = "onceline_native-"
 // name to set the property.
 func EscapeName(hs broker.Headers, name string) string {
 	property, native := strings.CutPrefix(name, broker.NativePrefix)
-	if !native || !informational(hs, name, property) {
+	if !native || !isInformational(hs, name, property) {
 		return name
 	}
 	return escapedPrefix + property
 }
 
-func informational(hs broker.Headers, name, property string) bool {
+func isInformational(hs broker.Headers, name, property string) bool {
 	switch property {
 	case "sqs-deduplication-id", "servicebus-message-id", "rabbitmq-user-id", "rabbitmq-cc":
 		return true

@@ -18,7 +18,7 @@ import (
 type Child struct {
 	cmd    *exec.Cmd
 	in     io.WriteCloser
-	stderr head
+	stderr prefixBuffer
 	done   chan struct{}
 	err    error // set before done is closed
 }
@@ -134,10 +134,10 @@ func (c *Child) Freeze(ctx context.Context) error {
 // Thaw lets a frozen child continue.
 func (c *Child) Thaw() { _ = thaw(c.cmd.Process) }
 
-// head keeps about the first 4 KiB that are written to it.
-type head []byte
+// prefixBuffer keeps about the first 4 KiB that are written to it.
+type prefixBuffer []byte
 
-func (h *head) Write(p []byte) (int, error) {
+func (h *prefixBuffer) Write(p []byte) (int, error) {
 	if len(*h) < 4096 {
 		*h = append(*h, p...)
 	}

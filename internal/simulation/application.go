@@ -29,9 +29,9 @@ var errHandler = errors.New("the handler fails as planned")
 
 var backoff = broker.Backoff{Max: 10 * time.Second}
 
-// producer runs the producing process. It never reopens its publisher, so a
+// runProducer runs the producing process. It never reopens its publisher, so a
 // publisher that fails permanently causes a Stuck violation.
-func (w *world) producer(ctx context.Context, p *process, conn broker.Conn) {
+func (w *world) runProducer(ctx context.Context, p *process, conn broker.Conn) {
 	var pub broker.Publisher
 	if !p.retry(ctx, func(ctx context.Context) (err error) {
 		pub, err = conn.OpenPublisher(ctx, w.mode.Entity.Topic)
@@ -40,13 +40,13 @@ func (w *world) producer(ctx context.Context, p *process, conn broker.Conn) {
 		return
 	}
 	defer p.close(pub)
-	w.ledger.with(func() { w.ledger.window = pub.Limits().Window })
+	w.ledger.withLock(func() { w.ledger.window = pub.Limits().Window })
 	if err := w.topology.produce(ctx, p, observedPublisher{pub, w.ledger, p.host}); ctx.Err() == nil {
 		w.failf(Ended, "", "the producer ended: %v", err)
 	}
 }
 
-func (w *world) consumer(ctx context.Context, p *process, conn broker.Conn) {
+func (w *world) runConsumer(ctx context.Context, p *process, conn broker.Conn) {
 	w.consume(ctx, p, conn, w.mode.Entity, w.handler(p), broker.ConsumeOptions{Workers: w.plan.Workers, Backoff: backoff})
 }
 
@@ -73,10 +73,10 @@ func (w *world) consume(ctx context.Context, p *process, conn broker.Conn, e bro
 		if !p.unseen {
 			r = observedReceiver{r, w.ledger, p.host}
 		}
-		p.with(func() { p.receiver = r })
+		p.withLock(func() { p.receiver = r })
 		err := broker.Consume(ctx, r, h, o)
 		if ctx.Err() == nil {
-			w.ledger.with(func() {
+			w.ledger.withLock(func() {
 				if err == nil || w.ledger.deleted.Before(opened) {
 					w.failf(Ended, "", "Consume of %s ended: %v", p.name, err)
 				}
@@ -115,7 +115,7 @@ func (w *world) handler(p *process) broker.Handler {
 		if p.crashed() {
 			return errHandler
 		}
-		b := w.ledger.handling(d.ID)
+		b := w.ledger.recordHandlerCall(d.ID)
 		w.logf("%s handled by %s %s", d.ID, p.name, b)
 		if b != succeeds {
 			w.update(func(r *Result) { r.Faults[Handler]++ })
@@ -125,7 +125,7 @@ func (w *world) handler(p *process) broker.Handler {
 		}
 		if b == lingers || b == ignoresCancel {
 			finished := sleep.For(ctx, Lease+w.plan.scale(Lease/4))
-			w.ledger.with(func() { w.ledger.active = time.Now() })
+			w.ledger.withLock(func() { w.ledger.active = time.Now() })
 			if !finished || p.crashed() {
 				return errors.Join(errHandler, context.Cause(ctx))
 			}
@@ -134,9 +134,9 @@ func (w *world) handler(p *process) broker.Handler {
 	}
 }
 
-// plain is the topology without an outbox or an inbox. The producer retries
+// plainTopology is the topology without an outbox or an inbox. The producer retries
 // Publish until the broker acknowledges the message, and consumers use Consume.
-type plain struct {
+type plainTopology struct {
 	ledger *ledger
 	wake   chan struct{}
 
@@ -144,7 +144,7 @@ type plain struct {
 	pending []broker.Message
 }
 
-func (t *plain) submit(_ context.Context, msgs []broker.Message) error {
+func (t *plainTopology) submit(_ context.Context, msgs []broker.Message) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.pending = append(t.pending, msgs...)
@@ -155,8 +155,8 @@ func (t *plain) submit(_ context.Context, msgs []broker.Message) error {
 	return nil
 }
 
-// batch returns the oldest pending message of each key, and all without a key.
-func (t *plain) batch() []broker.Message {
+// nextBatch returns the oldest pending message of each key, and all without a key.
+func (t *plainTopology) nextBatch() []broker.Message {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var batch []broker.Message
@@ -168,9 +168,9 @@ func (t *plain) batch() []broker.Message {
 	return batch
 }
 
-func (t *plain) produce(ctx context.Context, p *process, to broker.Publisher) error {
+func (t *plainTopology) produce(ctx context.Context, p *process, to broker.Publisher) error {
 	for ctx.Err() == nil {
-		batch := t.batch()
+		batch := t.nextBatch()
 		if len(batch) == 0 {
 			sleep.Until(ctx, time.Minute, t.wake)
 			continue
@@ -193,15 +193,15 @@ func (t *plain) produce(ctx context.Context, p *process, to broker.Publisher) er
 	return nil
 }
 
-func (t *plain) handler(fail func(context.Context) error) broker.Handler {
+func (t *plainTopology) handler(fail func(context.Context) error) broker.Handler {
 	return func(ctx context.Context, d *broker.Delivery) error {
 		err := fail(ctx)
 		if err == nil {
-			t.ledger.applied(d.ID, false)
+			t.ledger.recordEffect(d.ID, false)
 		}
 		return err
 	}
 }
 
-func (*plain) maintain(context.Context) error { return nil }
-func (*plain) close(context.Context) error    { return nil }
+func (*plainTopology) maintain(context.Context) error { return nil }
+func (*plainTopology) close(context.Context) error    { return nil }

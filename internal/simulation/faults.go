@@ -11,22 +11,22 @@ import (
 	"github.com/onceline/onceline/localstack/fault"
 )
 
-// strike injects one fault and returns when it is over. It reports whether the fault affected
+// injectFault injects one fault and returns when it is over. It reports whether the fault affected
 // anything.
-func (w *world) strike(e event) bool {
+func (w *world) injectFault(e event) bool {
 	service, b := w.services[e.process], w.broker
 	h := service.process().host
 	switch e.kind {
 	case Request:
 		return b.Inject != nil && w.strikeRequests(e)
 	case Reset, HalfOpen:
-		return h.sever(e.n, e.kind == HalfOpen)
+		return h.disconnect(e.n, e.kind == HalfOpen)
 	case Refuse:
-		return h.outage(e, false, func() { h.refusing++ }, func() { h.refusing-- })
+		return h.simulateOutage(e, false, func() { h.refusing++ }, func() { h.refusing-- })
 	case Unreachable:
-		return h.outage(e, true, func() { h.unreachable++ }, func() { h.unreachable-- })
+		return h.simulateOutage(e, true, func() { h.unreachable++ }, func() { h.unreachable-- })
 	case Reconnect:
-		return h.outage(e, false, func() { h.trap = &e }, func() { h.trap = nil })
+		return h.simulateOutage(e, false, func() { h.trap = &e }, func() { h.trap = nil })
 	case Freeze:
 		if b.Freeze == nil {
 			return false
@@ -42,9 +42,9 @@ func (w *world) strike(e event) bool {
 		time.Sleep(e.length)
 		b.Slow(0)
 	case Kill:
-		return w.bounce(b.Kill, !w.mode.declares(boundary.SettleDurable, boundary.Final))
+		return w.restartBroker(b.Kill, !w.mode.declares(boundary.SettleDurable, boundary.Final))
 	case Restart:
-		return w.bounce(b.Restart, false)
+		return w.restartBroker(b.Restart, false)
 	case Recreate:
 		return w.recreate(e.length)
 	case Redeploy:
@@ -55,7 +55,7 @@ func (w *world) strike(e event) bool {
 		if b.Skew == nil {
 			return false
 		}
-		w.ledger.with(func() { w.ledger.forgotIDs = later(w.ledger.forgotIDs, time.Now()) })
+		w.ledger.withLock(func() { w.ledger.forgotIDs = later(w.ledger.forgotIDs, time.Now()) })
 		b.Skew(e.amount)
 	}
 	return true
@@ -69,7 +69,7 @@ func (w *world) strikeRequests(e event) bool {
 	case f.Kind == fault.Error && f.Op == fault.Publish && e.silent:
 		f.Code = w.mode.Throttled
 	case f.Kind == fault.Delay && w.mode.LateCommits && (f.Op == fault.Settle || f.Op == fault.Any):
-		w.ledger.with(func() { w.ledger.forgotAcks = later(w.ledger.forgotAcks, time.Now().Add(e.length+f.Delay)) })
+		w.ledger.withLock(func() { w.ledger.forgotAcks = later(w.ledger.forgotAcks, time.Now().Add(e.length+f.Delay)) })
 	}
 	remove, err := w.broker.Inject(f)
 	if err != nil {
@@ -82,26 +82,26 @@ func (w *world) strikeRequests(e event) bool {
 	return hits > 0
 }
 
-// outage breaks all connections and changes how dials behave for the event's length.
-func (h *host) outage(e event, silently bool, begin, end func()) bool {
-	h.with(begin)
-	hit := h.sever(0, silently)
+// simulateOutage breaks all connections and changes how dials behave for the event's length.
+func (h *host) simulateOutage(e event, silently bool, begin, end func()) bool {
+	h.withLock(begin)
+	hit := h.disconnect(0, silently)
 	time.Sleep(e.length)
-	h.with(end)
+	h.withLock(end)
 	return hit
 }
 
-// bounce calls do to kill or restart the broker, and reports whether it did. It
+// restartBroker calls do to kill or restart the broker, and reports whether it did. It
 // does nothing if do is nil or another restart is in progress. forgetsAcks
 // allows the broker to lose confirmed acks.
-func (w *world) bounce(do func(context.Context) error, forgetsAcks bool) bool {
+func (w *world) restartBroker(do func(context.Context) error, forgetsAcks bool) bool {
 	if do == nil || !w.bouncing.TryLock() {
 		return false
 	}
 	defer w.bouncing.Unlock()
 	excuse := func(t time.Time) {
 		l := w.ledger
-		l.with(func() {
+		l.withLock(func() {
 			if forgetsAcks {
 				l.forgotAcks = later(l.forgotAcks, t)
 			}
@@ -136,7 +136,7 @@ func (w *world) recreate(pause time.Duration) bool {
 	// A Delete that returned an error may be partly applied, or still in flight.
 	// In that case, delay Ensure until the round's faults have ended, so that the
 	// Delete can't be applied after it.
-	w.administer(func(ctx context.Context, conn broker.Conn) error {
+	w.retryAdminCall(func(ctx context.Context, conn broker.Conn) error {
 		if err := errors.Join(conn.Delete(ctx, w.mode.Entity), conn.Delete(ctx, w.mode.DeadLetters)); err != nil {
 			w.logf("(operator: %v)", err)
 			pause = max(pause, time.Until(w.roundEnd)+time.Second)
@@ -144,7 +144,7 @@ func (w *world) recreate(pause time.Duration) bool {
 		return nil
 	})
 	time.Sleep(pause)
-	w.administer(w.ensure)
+	w.retryAdminCall(w.ensure)
 	w.schedulef("the entity exists again")
 	return true
 }
@@ -156,8 +156,8 @@ func (w *world) ensure(ctx context.Context, conn broker.Conn) error {
 	return conn.Ensure(ctx, w.mode.DeadLetters)
 }
 
-// administer calls f with a new connection until it succeeds.
-func (w *world) administer(f func(context.Context, broker.Conn) error) {
+// retryAdminCall calls f with a new connection until it succeeds.
+func (w *world) retryAdminCall(f func(context.Context, broker.Conn) error) {
 	p := &process{host: w.newHost("operator"), world: w, unseen: true}
 	ctx, cancel := context.WithTimeout(w.ctx, max(0, time.Until(w.roundEnd))+stuckLimit)
 	defer cancel()

@@ -58,9 +58,9 @@ func goroutineIDs() map[string]bool {
 	return ids
 }
 
-// describe formats the stacks of goroutines. It prints identical stacks once,
+// formatStacks formats the stacks of goroutines. It prints identical stacks once,
 // with a count.
-func describe(all []goroutine) string {
+func formatStacks(all []goroutine) string {
 	counts := map[string]int{}
 	for _, g := range all {
 		state, _, _ := strings.Cut(g.state, ",")
@@ -109,7 +109,7 @@ func Watch(now func() time.Duration, patience time.Duration) Stall {
 				working = append(working, g)
 			}
 		}
-		stacks := describe(bubble)
+		stacks := formatStacks(bubble)
 		if len(working) == 0 && len(waiting) > 0 && stacks == previous {
 			i := slices.IndexFunc(waiting[0].calls, func(call string) bool {
 				return !strings.HasPrefix(call, "sync.") && !strings.HasPrefix(call, "internal/")
@@ -118,7 +118,7 @@ func Watch(now func() time.Duration, patience time.Duration) Stall {
 		}
 		previous = stacks
 		if time.Duration(samples)*interval > patience {
-			return Stall{Stacks: describe(working)}
+			return Stall{Stacks: formatStacks(working)}
 		}
 	}
 }

@@ -62,7 +62,7 @@ func (h *host) count(what string) {
 func (h *host) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	h.count("dial")
 	// Like SYN retransmission: try each second, and give up after about two minutes.
-	for tries := 0; h.is(func() bool { return h.unreachable > 0 }); tries++ {
+	for tries := 0; h.testUnderLock(func() bool { return h.unreachable > 0 }); tries++ {
 		if !sleep.For(ctx, time.Second) {
 			return nil, &net.OpError{Op: "dial", Net: network, Err: ctx.Err()}
 		}
@@ -84,27 +84,27 @@ func (h *host) dial(ctx context.Context, network, address string) (net.Conn, err
 	return c, nil
 }
 
-func (h *host) crashed() bool { return h.is(func() bool { return h.dead }) }
+func (h *host) crashed() bool { return h.testUnderLock(func() bool { return h.dead }) }
 
-func (h *host) is(f func() bool) bool {
+func (h *host) testUnderLock(f func() bool) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return f()
 }
 
-func (h *host) with(f func()) {
+func (h *host) withLock(f func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	f()
 }
 
-// sever breaks the nth open connection, or all if n is 0, and reports whether there was one.
-func (h *host) sever(n int, silently bool) bool {
+// disconnect breaks the nth open connection, or all if n is 0, and reports whether there was one.
+func (h *host) disconnect(n int, silently bool) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for i, c := range h.conns {
 		if n == 0 || i == (n-1)%len(h.conns) {
-			c.sever(silently)
+			c.disconnect(silently)
 		}
 	}
 	return len(h.conns) > 0
@@ -118,7 +118,7 @@ type hostConn struct {
 	writes int // guarded by the host's mu
 }
 
-func (c *hostConn) sever(silently bool) {
+func (c *hostConn) disconnect(silently bool) {
 	if !silently {
 		c.Reset()
 		return
@@ -130,14 +130,14 @@ func (c *hostConn) sever(silently bool) {
 
 func (c *hostConn) Write(b []byte) (int, error) {
 	c.host.count("write")
-	if c.host.is(func() bool { c.writes++; return c.trap != nil && c.trap == c.host.trap && c.writes == c.trap.n }) {
-		c.sever(c.trap.silent)
+	if c.host.testUnderLock(func() bool { c.writes++; return c.trap != nil && c.trap == c.host.trap && c.writes == c.trap.n }) {
+		c.disconnect(c.trap.silent)
 	}
 	return c.Conn.Write(b)
 }
 
 func (c *hostConn) Close() error {
-	c.host.with(func() {
+	c.host.withLock(func() {
 		c.host.conns = slices.DeleteFunc(c.host.conns, func(other *hostConn) bool { return other == c })
 	})
 	return c.Conn.Close()

@@ -38,9 +38,9 @@ func (m *message) finished() bool {
 
 func (m *message) body() string { return "body of " + m.id + strings.Repeat(".", m.padding) }
 
-// guilty reports whether dead-lettering the message is correct. That is so if
+// deservesDeadLetter reports whether dead-lettering the message is correct. That is so if
 // the message can never succeed, and a handler has been called for it.
-func (m *message) guilty() bool {
+func (m *message) deservesDeadLetter() bool {
 	return (m.behavior == poisons || m.behavior == broken) && m.calls > 0
 }
 
@@ -107,8 +107,8 @@ func (l *ledger) add(o order) broker.Message {
 	return broker.Message{ID: m.id, Key: m.key, Body: []byte(m.body())}
 }
 
-// publishing records an attempt and returns msg with the attempt's number.
-func (l *ledger) publishing(msg broker.Message) (broker.Message, *attempt) {
+// recordAttempt records an attempt and returns msg with the attempt's number.
+func (l *ledger) recordAttempt(msg broker.Message) (broker.Message, *attempt) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	m, a := l.messages[msg.ID], &attempt{began: time.Now()}
@@ -118,12 +118,12 @@ func (l *ledger) publishing(msg broker.Message) (broker.Message, *attempt) {
 	return msg, a
 }
 
-func (l *ledger) published(id string, a *attempt, r broker.Receipt) {
+func (l *ledger) recordReceipt(id string, a *attempt, r broker.Receipt) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	m := l.messages[id]
 	a.verdict = r.Verdict
-	l.logf("%s attempt %d: %s%s", id, slices.Index(m.attempts, a)+1, r.Verdict, suffix(r.Err))
+	l.logf("%s attempt %d: %s%s", id, slices.Index(m.attempts, a)+1, r.Verdict, errorSuffix(r.Err))
 	mayBeStored := func(other *attempt) bool { return other != a && other.verdict != broker.Refused }
 	switch {
 	case r.Verdict.OK() != (r.Err == nil):
@@ -134,12 +134,12 @@ func (l *ledger) published(id string, a *attempt, r broker.Receipt) {
 		l.failf(FalseReceipt, id, "%s is a Duplicate, but all earlier attempts were Refused", id)
 	case r.Verdict.OK() && !m.acknowledged:
 		m.acknowledged = true
-		l.progress()
+		l.markProgressLocked()
 	}
 }
 
-// identify checks that a delivery is what was published, and finds its attempt.
-func (l *ledger) identify(d *broker.Delivery) (*message, *attempt) {
+// findAttemptLocked checks that a delivery is what was published, and finds its attempt.
+func (l *ledger) findAttemptLocked(d *broker.Delivery) (*message, *attempt) {
 	m := l.messages[d.ID]
 	n, _ := strconv.Atoi(d.Headers.Get(attemptHeader))
 	if m == nil || n < 1 || n > len(m.attempts) || d.Key != m.key || string(d.Body) != m.body() {
@@ -149,12 +149,12 @@ func (l *ledger) identify(d *broker.Delivery) (*message, *attempt) {
 	return m, m.attempts[n-1]
 }
 
-// delivered records and checks a delivery. asked is when the Receive call began.
-func (l *ledger) delivered(who string, d *broker.Delivery, asked time.Time) {
+// recordDelivery records and checks a delivery. asked is when the Receive call began.
+func (l *ledger) recordDelivery(who string, d *broker.Delivery, asked time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.logf("%s delivered to %s: attempt %s, delivery %d, position %v", d.ID, who, d.Headers.Get(attemptHeader), d.Attempt.Number, d.Position)
-	m, a := l.identify(d)
+	m, a := l.findAttemptLocked(d)
 	if m == nil {
 		return
 	}
@@ -180,11 +180,11 @@ func (l *ledger) delivered(who string, d *broker.Delivery, asked time.Time) {
 	a.delivered = true
 }
 
-// settled records the outcome of a settle. asked is when the Settle call began.
-func (l *ledger) settled(who string, s *broker.Settlement, asked time.Time) {
+// recordSettle records the outcome of a settle. asked is when the Settle call began.
+func (l *ledger) recordSettle(who string, s *broker.Settlement, asked time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.logf("%s %s by %s: %s%s", s.Delivery.ID, s.Action, who, s.Outcome.State, suffix(s.Outcome.Err))
+	l.logf("%s %s by %s: %s%s", s.Delivery.ID, s.Action, who, s.Outcome.State, errorSuffix(s.Outcome.Err))
 	if m := l.messages[s.Delivery.ID]; m != nil && s.Action != broker.Extend {
 		m.rejected = m.rejected || s.Action == broker.DeadLetter
 		if s.Outcome.State.OK() && !l.ended[s.Delivery.Handle] {
@@ -204,8 +204,8 @@ func (l *ledger) settled(who string, s *broker.Settlement, asked time.Time) {
 	}
 }
 
-// handling counts a call of the handler, and returns what that call should do.
-func (l *ledger) handling(id string) behavior {
+// recordHandlerCall counts a call of the handler, and returns what that call should do.
+func (l *ledger) recordHandlerCall(id string) behavior {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	m := l.messages[id]
@@ -223,9 +223,9 @@ func (l *ledger) handling(id string) behavior {
 	return succeeds
 }
 
-// applied records the effect of a message. If once is set, a second effect is a
+// recordEffect records the effect of a message. If once is set, a second effect is a
 // violation.
-func (l *ledger) applied(id string, once bool) {
+func (l *ledger) recordEffect(id string, once bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.logf("%s takes effect", id)
@@ -234,7 +234,7 @@ func (l *ledger) applied(id string, once bool) {
 	case m.effect == 0:
 		l.effects++
 		m.effect = l.effects
-		l.progress()
+		l.markProgressLocked()
 	case once:
 		l.failf(Duplicate, id, "%s took effect twice despite the inbox", id)
 	}
@@ -244,22 +244,22 @@ func (l *ledger) deadLettered(d *broker.Delivery) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.logf("%s is a dead letter: %s", d.ID, d.Headers.Get(broker.ReservedPrefix+"dead-letter-reason"))
-	if m, _ := l.identify(d); m != nil && !m.deadLettered {
+	if m, _ := l.findAttemptLocked(d); m != nil && !m.deadLettered {
 		m.deadLettered = true
 		l.update(func(r *Result) { r.DeadLetters++ })
-		l.progress()
+		l.markProgressLocked()
 	}
 }
 
-func (l *ledger) progress() { l.active, l.progressed = time.Now(), time.Now() }
+func (l *ledger) markProgressLocked() { l.active, l.progressed = time.Now(), time.Now() }
 
 // sawError records an error that reached the application.
 func (l *ledger) sawError(who string, err error) {
 	l.logf("%s sees: %v", who, err)
-	l.with(func() { l.active = time.Now() })
+	l.withLock(func() { l.active = time.Now() })
 }
 
-func (l *ledger) with(f func()) {
+func (l *ledger) withLock(f func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f()
@@ -270,16 +270,16 @@ func (l *ledger) setDeleting(on bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.deleting = on
-	l.deleted = until(on)
+	l.deleted = endOfPeriod(on)
 	l.forgotIDs, l.forgotAcks = l.deleted, l.deleted
 	for _, m := range l.open {
 		m.excused = m.excused || len(m.attempts) > 0
 	}
 }
 
-// until returns the end of a period. That is a time in the far future if the
+// endOfPeriod returns the end of a period. That is a time in the far future if the
 // period is ongoing, and otherwise the current time.
-func until(ongoing bool) time.Time {
+func endOfPeriod(ongoing bool) time.Time {
 	if ongoing {
 		return time.Now().AddDate(1, 0, 0)
 	}
@@ -323,7 +323,7 @@ func (l *ledger) checkDeadLettersLocked() {
 	var blamed []*message
 	for _, m := range l.open {
 		switch {
-		case !m.deadLettered || m.guilty():
+		case !m.deadLettered || m.deservesDeadLetter():
 		case l.disrupted && !m.rejected && 2*m.returned <= l.mode.Entity.MaxDeliveries+1:
 			l.update(func(r *Result) { r.Exhausted++ })
 		default:
@@ -371,7 +371,7 @@ func (l *ledger) endRound() {
 	clear(l.handles)
 }
 
-func suffix(err error) string {
+func errorSuffix(err error) string {
 	if err == nil {
 		return ""
 	}

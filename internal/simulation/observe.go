@@ -18,7 +18,7 @@ func (p observedPublisher) Publish(ctx context.Context, msgs ...broker.Message) 
 	p.host.count("Publish")
 	tagged, attempts := make([]broker.Message, len(msgs)), make([]*attempt, len(msgs))
 	for i := range msgs {
-		tagged[i], attempts[i] = p.ledger.publishing(msgs[i])
+		tagged[i], attempts[i] = p.ledger.recordAttempt(msgs[i])
 	}
 	receipts, err := p.Publisher.Publish(ctx, tagged...)
 	if len(receipts) != len(msgs) {
@@ -26,7 +26,7 @@ func (p observedPublisher) Publish(ctx context.Context, msgs ...broker.Message) 
 		return make([]broker.Receipt, len(msgs)), err
 	}
 	for i, r := range receipts {
-		p.ledger.published(msgs[i].ID, attempts[i], r)
+		p.ledger.recordReceipt(msgs[i].ID, attempts[i], r)
 	}
 	return receipts, err
 }
@@ -46,7 +46,7 @@ func (r observedReceiver) Receive(ctx context.Context, limit int) ([]broker.Deli
 	asked := time.Now()
 	deliveries, err := r.Receiver.Receive(ctx, limit)
 	for i := range deliveries {
-		r.ledger.delivered(r.host.name, &deliveries[i], asked)
+		r.ledger.recordDelivery(r.host.name, &deliveries[i], asked)
 	}
 	return deliveries, err
 }
@@ -62,7 +62,7 @@ func (r observedReceiver) Settle(ctx context.Context, s []broker.Settlement) err
 	asked := time.Now()
 	err := r.Receiver.Settle(ctx, s)
 	for i := range s {
-		r.ledger.settled(r.host.name, &s[i], asked)
+		r.ledger.recordSettle(r.host.name, &s[i], asked)
 	}
 	return err
 }

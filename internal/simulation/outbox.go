@@ -14,9 +14,9 @@ import (
 	"github.com/onceline/onceline/dedup/sqlite"
 )
 
-// transactional is the topology outbox, relay, broker, Consume, inbox, on a SQLite file.
+// outboxTopology is the topology outbox, relay, broker, Consume, inbox, on a SQLite file.
 // An effect is a row, and only committed rows reach the ledger.
-type transactional struct {
+type outboxTopology struct {
 	ledger  *ledger
 	topic   string
 	dir     string
@@ -27,7 +27,7 @@ type transactional struct {
 	read    int64 // the last effect that the ledger has
 }
 
-func newTransactional(ctx context.Context, l *ledger, topic string, groupCommit bool) (*transactional, error) {
+func newTransactional(ctx context.Context, l *ledger, topic string, groupCommit bool) (*outboxTopology, error) {
 	dir, err := os.MkdirTemp("", "onceline-simulation-")
 	if err != nil {
 		return nil, err
@@ -36,32 +36,32 @@ func newTransactional(ctx context.Context, l *ledger, topic string, groupCommit 
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
-	t := &transactional{ledger: l, topic: topic, dir: dir, store: store, grouped: groupCommit, outbox: dedup.NewOutbox(store, topic, dedup.OutboxOptions{})}
+	t := &outboxTopology{ledger: l, topic: topic, dir: dir, store: store, grouped: groupCommit, outbox: dedup.NewOutbox(store, topic, dedup.OutboxOptions{})}
 	if _, err := store.DB().ExecContext(ctx, "CREATE TABLE effect (n INTEGER PRIMARY KEY, id TEXT NOT NULL)"); err != nil {
 		return nil, errors.Join(err, t.close(ctx))
 	}
 	return t, nil
 }
 
-func (t *transactional) submit(ctx context.Context, msgs []broker.Message) error {
+func (t *outboxTopology) submit(ctx context.Context, msgs []broker.Message) error {
 	defer t.wakeRelay()
 	return t.outbox.InTx(ctx, func(tx *sql.Tx) error { return t.outbox.AddTx(ctx, tx, msgs...) })
 }
 
-func (t *transactional) wakeRelay() {
+func (t *outboxTopology) wakeRelay() {
 	if r := t.relay.Load(); r != nil {
 		r.Wake()
 	}
 }
 
-func (t *transactional) produce(ctx context.Context, p *process, to broker.Publisher) error {
+func (t *outboxTopology) produce(ctx context.Context, p *process, to broker.Publisher) error {
 	// A long poll keeps idle hours cheap.
 	r := dedup.NewRelay(t.store, t.topic, to, dedup.RelayOptions{Poll: 30 * time.Second, Backoff: backoff, ErrorHook: p.report})
 	t.relay.Store(r)
 	return r.Run(ctx)
 }
 
-func (t *transactional) handler(fail func(context.Context) error) broker.Handler {
+func (t *outboxTopology) handler(fail func(context.Context) error) broker.Handler {
 	options := []dedup.HandlerOption{dedup.WithoutIDCheck()}
 	if t.grouped {
 		options = append(options, dedup.GroupCommit(1))
@@ -80,7 +80,7 @@ func (t *transactional) handler(fail func(context.Context) error) broker.Handler
 // maintain copies newly committed effects to the ledger. It also releases the
 // messages that the relay holds because their dedup window has expired. It
 // doesn't release parked messages, so they cause a Stuck violation.
-func (t *transactional) maintain(ctx context.Context) error {
+func (t *outboxTopology) maintain(ctx context.Context) error {
 	stopped, err := t.store.StoppedOutbox(ctx, t.topic, 0, 1000)
 	if err != nil {
 		return err
@@ -105,11 +105,11 @@ func (t *transactional) maintain(ctx context.Context) error {
 		if err := rows.Scan(&t.read, &id); err != nil {
 			return err
 		}
-		t.ledger.applied(id, true)
+		t.ledger.recordEffect(id, true)
 	}
 	return rows.Err()
 }
 
-func (t *transactional) close(ctx context.Context) error {
+func (t *outboxTopology) close(ctx context.Context) error {
 	return errors.Join(t.outbox.Close(ctx), t.store.Close(), os.RemoveAll(t.dir))
 }

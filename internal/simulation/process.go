@@ -68,7 +68,7 @@ func (p *process) retry(ctx context.Context, f func(context.Context) error) bool
 // report is the process's error hook.
 func (p *process) report(err error) {
 	p.count("error")
-	p.with(func() { p.reported = time.Now() })
+	p.withLock(func() { p.reported = time.Now() })
 	if p.unseen || p.crashed() {
 		p.journal.logf("(%s: %v)", p.name, err)
 		return
@@ -92,15 +92,15 @@ func (p *process) shutDown() {
 	select {
 	case <-p.done:
 	case <-limit.C:
-		p.journal.failf(Stuck, "", "%s has not shut down after %v\n%s", p.name, stuckLimit, describe(goroutines(p.world.before)))
+		p.journal.failf(Stuck, "", "%s has not shut down after %v\n%s", p.name, stuckLimit, formatStacks(goroutines(p.world.before)))
 	}
 }
 
 // crash disconnects the process permanently, and then stops it without waiting. Its remaining
 // work reaches no broker and has no effect.
 func (p *process) crash(silently bool) {
-	p.with(func() { p.dead = true })
-	p.sever(0, silently)
+	p.withLock(func() { p.dead = true })
+	p.disconnect(0, silently)
 	p.stop()
 }
 

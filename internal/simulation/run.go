@@ -125,9 +125,9 @@ func (w *world) runRounds() {
 		w.nextRound()
 		w.schedulef("round %d", n)
 		r := w.plan.nextRound()
-		w.storm(r)
-		w.recover()
-		if now := measure(); n == 1 {
+		w.runTrafficWithFaults(r)
+		w.awaitRecovery()
+		if now := measureFootprint(); n == 1 {
 			first = now
 		} else {
 			w.checkGrowth(first, now)
@@ -143,17 +143,17 @@ func (w *world) setUp() (err error) {
 	if w.broker.Skew != nil {
 		w.broker.Skew(w.plan.Skew)
 	}
-	w.topology = &plain{ledger: w.ledger, wake: make(chan struct{}, 1)}
+	w.topology = &plainTopology{ledger: w.ledger, wake: make(chan struct{}, 1)}
 	if w.plan.Outbox {
 		if w.topology, err = newTransactional(w.ctx, w.ledger, w.mode.Entity.Topic, w.plan.GroupCommit); err != nil {
 			return err
 		}
 	}
-	w.administer(w.ensure)
+	w.retryAdminCall(w.ensure)
 	for i := range 1 + w.plan.Consumers {
-		run := w.consumer
+		run := w.runConsumer
 		if i == 0 {
-			run = w.producer
+			run = w.runProducer
 		}
 		s := &service{start: func() *process { return w.launch(processName(i), w.mode.Entity, false, run) }}
 		s.current = s.start()
@@ -170,8 +170,8 @@ func (w *world) newHost(name string) *host {
 	return h
 }
 
-// storm sends the round's traffic under its faults, and returns when all faults are over.
-func (w *world) storm(r round) {
+// runTrafficWithFaults sends the round's traffic under its faults, and returns when all faults are over.
+func (w *world) runTrafficWithFaults(r round) {
 	began := time.Now()
 	for _, e := range r.events {
 		w.roundEnd = later(w.roundEnd, began.Add(e.end()))
@@ -181,8 +181,8 @@ func (w *world) storm(r round) {
 		faults.Go(func() {
 			time.Sleep(e.at)
 			w.schedulef("%s", e)
-			w.ledger.with(func() { w.ledger.disrupted = w.ledger.disrupted || e.kind != Redeploy })
-			if w.strike(e) {
+			w.ledger.withLock(func() { w.ledger.disrupted = w.ledger.disrupted || e.kind != Redeploy })
+			if w.injectFault(e) {
 				w.update(func(r *Result) { r.Faults[e.kind]++ })
 			}
 		})
@@ -209,10 +209,10 @@ func (w *world) submit(orders ...order) {
 	}
 }
 
-// recover waits until every message is finished. It first submits a new message
+// awaitRecovery waits until every message is finished. It first submits a new message
 // for each key, to prove that the key works again. The dead-letter queue is read
 // only now, so its messages have to survive the faults.
-func (w *world) recover() {
+func (w *world) awaitRecovery() {
 	healed := time.Now()
 	w.schedulef("healed")
 	w.submit(order{key: ""}, order{key: "a"}, order{key: "b"}, order{key: "c"})
@@ -236,7 +236,7 @@ func (w *world) maintain() {
 
 type footprint struct{ heap, goroutines int }
 
-func measure() footprint {
+func measureFootprint() footprint {
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
@@ -247,11 +247,11 @@ func (w *world) checkGrowth(first, now footprint) {
 	halfOpen := int(w.halfOpen.Load())
 	limit := first.heap + heapGrowth + halfOpen*heapPerConnection
 	w.update(func(r *Result) { limit += r.Messages * heapPerMessage })
-	if now.heap > limit && measure().heap > limit { // a second collection empties the pools
+	if now.heap > limit && measureFootprint().heap > limit { // a second collection empties the pools
 		w.failf(Leak, "", "the heap grew from %d to %d MiB", first.heap>>20, now.heap>>20)
 	}
 	if now.goroutines > first.goroutines+goroutineGrowth+halfOpen*goroutinesPerConnection {
-		w.failf(Leak, "", "goroutines grew from %d to %d\n%s", first.goroutines, now.goroutines, describe(goroutines(w.before)))
+		w.failf(Leak, "", "goroutines grew from %d to %d\n%s", first.goroutines, now.goroutines, formatStacks(goroutines(w.before)))
 	}
 }
 
@@ -262,12 +262,12 @@ func (w *world) tearDown() {
 		s.process().shutDown()
 	}
 	w.maintain()
-	w.eventually(func() string {
+	w.awaitReleased(func() string {
 		w.hostsMu.Lock()
 		defer w.hostsMu.Unlock()
 		for _, h := range w.hosts {
-			if h.is(func() bool { return len(h.conns) > 0 }) {
-				return fmt.Sprintf("%s left a connection open after Close\n%s", h.name, describe(goroutines(w.before)))
+			if h.testUnderLock(func() bool { return len(h.conns) > 0 }) {
+				return fmt.Sprintf("%s left a connection open after Close\n%s", h.name, formatStacks(goroutines(w.before)))
 			}
 		}
 		return ""
@@ -280,18 +280,18 @@ func (w *world) tearDown() {
 	if err := w.broker.Close(ctx); err != nil {
 		w.failf(Harness, "", "closing the broker: %v", err)
 	}
-	w.eventually(func() string {
+	w.awaitReleased(func() string {
 		if left := goroutines(w.before); len(left) > 0 {
-			return "goroutines are left after Close\n" + describe(left)
+			return "goroutines are left after Close\n" + formatStacks(left)
 		}
 		return ""
 	})
 }
 
-// eventually polls leftover, which describes the resources that are still in
+// awaitReleased polls leftover, which describes the resources that are still in
 // use, until it returns "". If that takes longer than about stuckLimit, it
 // reports a Leak violation.
-func (w *world) eventually(leftover func() string) {
+func (w *world) awaitReleased(leftover func() string) {
 	for pause := 10 * time.Millisecond; ; pause *= 4 {
 		time.Sleep(pause)
 		what := leftover()

@@ -63,9 +63,9 @@ func (m *Mode) has(c broker.Capability) bool {
 	return broker.Capabilities{Entity: m.Entity, Boundary: m.Boundary}.Has(c)
 }
 
-// because returns the text of an exemption, based on reason, if the boundary
+// exemptionIfDeclared returns the text of an exemption, based on reason, if the boundary
 // declares answer for claim. Otherwise it returns "".
-func (m *Mode) because(claim boundary.Claim, answer boundary.Answer, reason string) string {
+func (m *Mode) exemptionIfDeclared(claim boundary.Claim, answer boundary.Answer, reason string) string {
 	if !m.declares(claim, answer) {
 		return ""
 	}
@@ -86,8 +86,8 @@ func (s *scene) password() string {
 	return Password
 }
 
-// size chooses the size of a backlog.
-func (s *scene) size(normal, large int) int {
+// backlogSize chooses the size of a backlog.
+func (s *scene) backlogSize(normal, large int) int {
 	if s.large {
 		return large
 	}
@@ -112,17 +112,17 @@ func (s *scene) publish(n int, change func(i int, o *order)) []*message {
 	var all []*message
 	for chunk := range slices.Chunk(orders, 100) {
 		s.submit(chunk...)
-		s.ledger.with(func() { all = append(all, s.ledger.open[len(s.ledger.open)-len(chunk):]...) })
+		s.ledger.withLock(func() { all = append(all, s.ledger.open[len(s.ledger.open)-len(chunk):]...) })
 		s.expect(Harness, time.Minute, all[len(all)-len(chunk):], "published", func(m *message) bool { return m.acknowledged })
 	}
 	return all
 }
 
-// work is a workload's handler. If it returns nil, the message takes effect.
-type work func(ctx context.Context, p *process, m *message, d *broker.Delivery) error
+// workloadHandler is a workload's handler. If it returns nil, the message takes effect.
+type workloadHandler func(ctx context.Context, p *process, m *message, d *broker.Delivery) error
 
-// takes returns work that succeeds after the duration.
-func takes(duration time.Duration) work {
+// succeedAfter returns work that succeeds after the duration.
+func succeedAfter(duration time.Duration) workloadHandler {
 	return func(ctx context.Context, _ *process, _ *message, _ *broker.Delivery) error {
 		sleep.For(ctx, duration)
 		return context.Cause(ctx)
@@ -130,22 +130,22 @@ func takes(duration time.Duration) work {
 }
 
 // start launches a consumer.
-func (s *scene) start(o broker.ConsumeOptions, do work) *process {
+func (s *scene) start(o broker.ConsumeOptions, do workloadHandler) *process {
 	name := processName(len(s.services))
 	s.schedulef("%s starts", name)
 	p := s.launch(name, s.mode.Entity, false, func(ctx context.Context, p *process, conn broker.Conn) {
 		s.consume(ctx, p, conn, s.mode.Entity, func(ctx context.Context, d *broker.Delivery) error {
 			var m *message
-			s.ledger.with(func() { m, _ = s.ledger.identify(d) })
+			s.ledger.withLock(func() { m, _ = s.ledger.findAttemptLocked(d) })
 			if m == nil || p.crashed() {
 				return errHandler
 			}
-			s.ledger.handling(m.id)
+			s.ledger.recordHandlerCall(m.id)
 			s.logf("%s handled by %s", m.id, name)
 			if err := do(ctx, p, m, d); err != nil || p.crashed() {
 				return cmp.Or(err, errHandler)
 			}
-			s.ledger.applied(m.id, false)
+			s.ledger.recordEffect(m.id, false)
 			return nil
 		}, o)
 	})
@@ -172,7 +172,7 @@ func (s *scene) await(limit time.Duration, done func() bool) bool {
 
 // matching returns the messages that satisfy the predicate.
 func (s *scene) matching(msgs []*message, is func(*message) bool) (found []*message) {
-	s.ledger.with(func() {
+	s.ledger.withLock(func() {
 		for _, m := range msgs {
 			if is(m) {
 				found = append(found, m)
@@ -182,11 +182,11 @@ func (s *scene) matching(msgs []*message, is func(*message) bool) (found []*mess
 	return found
 }
 
-func handled(m *message) bool { return m.effect > 0 }
+func isHandled(m *message) bool { return m.effect > 0 }
 
 // awaitEffects waits until n of the messages have taken effect.
 func (s *scene) awaitEffects(msgs []*message, n int) {
-	if !s.await(stuckLimit, func() bool { return len(s.matching(msgs, handled)) >= n }) {
+	if !s.await(stuckLimit, func() bool { return len(s.matching(msgs, isHandled)) >= n }) {
 		s.failf(Stuck, "", "fewer than %d messages took effect in %v", n, stuckLimit)
 	}
 }
@@ -207,7 +207,7 @@ func (s *scene) expect(check Check, limit time.Duration, msgs []*message, state 
 // instead of passed. If reason is empty, tolerate does nothing.
 func (s *scene) tolerate(msgs []*message, n int, reason string) {
 	if reason != "" {
-		s.ledger.with(func() { s.ledger.exception = exception{msgs, n, reason} })
+		s.ledger.withLock(func() { s.ledger.exception = exception{msgs, n, reason} })
 	}
 }
 
@@ -216,7 +216,7 @@ func (s *scene) tolerate(msgs []*message, n int, reason string) {
 func (s *scene) finish(check Check, limit time.Duration) {
 	reader := s.launch("dead-letter reader", s.mode.DeadLetters, true, s.deadLetterReader)
 	var all []*message
-	s.ledger.with(func() { all = s.ledger.open })
+	s.ledger.withLock(func() { all = s.ledger.open })
 	s.expect(check, limit, all, "handled or dead-lettered", (*message).finished)
 	time.Sleep(Lease / 2) // a handled message may have a dead letter too
 	reader.shutDown()
@@ -226,7 +226,7 @@ func (s *scene) finish(check Check, limit time.Duration) {
 // health returns what a consumer's health value reports, or nil.
 func (p *process) health() error {
 	var r broker.Receiver
-	p.with(func() { r = p.receiver })
+	p.withLock(func() { r = p.receiver })
 	health := broker.HealthOf(r)
 	return cmp.Or(health.Stall, health.Err)
 }
@@ -236,7 +236,7 @@ func (p *process) health() error {
 // fails unless the consumer had called its error hook since began, and its
 // health showed a stall or an error.
 func (s *scene) stallReport(p *process, began time.Time) (check func()) {
-	hooked, health, length := p.is(func() bool { return p.reported.After(began) }), p.health(), time.Since(began)
+	hooked, health, length := p.testUnderLock(func() bool { return p.reported.After(began) }), p.health(), time.Since(began)
 	return func() {
 		if !hooked || health == nil {
 			s.failf(Unreported, "", "%s made no progress for %v; hook called: %t, health: %v", p.name, length, hooked, health)

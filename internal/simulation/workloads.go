@@ -14,12 +14,12 @@ func Workloads() []Workload {
 		{Name: "crash", MaxDeliveries: 5, run: crashingMessage(Lease + time.Second)},
 		{Name: "crash-quick-restart", MaxDeliveries: 5, run: crashingMessage(time.Second)},
 		{Name: "batch", MaxDeliveries: 10, run: failingBatchMember},
-		{Name: "deploys", MaxDeliveries: 5, run: deploys},
-		{Name: "pauses", MaxDeliveries: 5, LongLease: true, run: pauses},
+		{Name: "deploys", MaxDeliveries: 5, run: runFrequentDeploys},
+		{Name: "pauses", MaxDeliveries: 5, LongLease: true, run: runFrequentPauses},
 
-		{Name: "outage", MaxDeliveries: 10, LongLease: true, run: outage(errHandler)},
-		{Name: "outage-postpone-1s", MaxDeliveries: 10, LongLease: true, run: outage(broker.Postpone(errHandler, time.Second))},
-		{Name: "outage-postpone-6s", MaxDeliveries: 10, LongLease: true, run: outage(broker.Postpone(errHandler, 6*time.Second))},
+		{Name: "outage", MaxDeliveries: 10, LongLease: true, run: handlerOutage(errHandler)},
+		{Name: "outage-postpone-1s", MaxDeliveries: 10, LongLease: true, run: handlerOutage(broker.Postpone(errHandler, time.Second))},
+		{Name: "outage-postpone-6s", MaxDeliveries: 10, LongLease: true, run: handlerOutage(broker.Postpone(errHandler, 6*time.Second))},
 		{Name: "outage-one-key", MaxDeliveries: 20, LongLease: true, run: outageOfOneKey},
 		{Name: "all-bad", MaxDeliveries: 10, LongLease: true, run: allBad},
 
@@ -55,17 +55,17 @@ var recommended = broker.ConsumeOptions{MaxAttempts: 10, HandlerTimeout: 30 * ti
 
 // quick is a handler that is fast enough for Consume to raise its prefetch
 // limit.
-var quick = takes(4 * time.Millisecond)
+var quick = succeedAfter(4 * time.Millisecond)
 
 func keysWaitForEachOther(m *Mode) string {
 	if !m.Entity.Ordered {
 		return ""
 	}
-	return m.because(boundary.DeliverOrderHeadOfLine, boundary.AllWait, "an unsettled message holds up other keys")
+	return m.exemptionIfDeclared(boundary.DeliverOrderHeadOfLine, boundary.AllWait, "an unsettled message holds up other keys")
 }
 
 func cannotHandOver(m *Mode) string {
-	return cmp.Or(m.because(boundary.DeliverRedeliverNack, boundary.SameReceiver, "a returned message goes to the same consumer"), keysWaitForEachOther(m))
+	return cmp.Or(m.exemptionIfDeclared(boundary.DeliverRedeliverNack, boundary.SameReceiver, "a returned message goes to the same consumer"), keysWaitForEachOther(m))
 }
 
 func oneConsumerWorks(m *Mode) string {
@@ -76,7 +76,7 @@ func oneConsumerWorks(m *Mode) string {
 }
 
 func hasNoPartitions(m *Mode) string {
-	return m.because(boundary.FenceRebalance, boundary.NotApplicable, "no consumer owns a partition")
+	return m.exemptionIfDeclared(boundary.FenceRebalance, boundary.NotApplicable, "no consumer owns a partition")
 }
 
 func hasNoLogin(m *Mode) string {

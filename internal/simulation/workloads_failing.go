@@ -21,7 +21,7 @@ import (
 func crashingMessage(restartDelay time.Duration) func(*scene) {
 	return func(s *scene) {
 		const fixedAfter = 8
-		n := s.size(200, 6000)
+		n := s.backlogSize(200, 6000)
 		msgs := s.publish(n, func(i int, o *order) {
 			if i == n/3 {
 				o.behavior = broken
@@ -42,8 +42,8 @@ func crashingMessage(restartDelay time.Duration) func(*scene) {
 			})
 			// The crashing message may be redelivered late: after a lease or a session timeout,
 			// and after the backlog.
-			for effects := -1; !p.crashed() && effects < len(s.matching(msgs, handled)); {
-				effects = len(s.matching(msgs, handled))
+			for effects := -1; !p.crashed() && effects < len(s.matching(msgs, isHandled)); {
+				effects = len(s.matching(msgs, isHandled))
 				s.await(3*Lease, p.crashed)
 			}
 			if crashed = p.crashed(); crashed {
@@ -52,7 +52,7 @@ func crashingMessage(restartDelay time.Duration) func(*scene) {
 		}
 		if s.mode.Entity.Ordered {
 			sameKey := s.matching(msgs[n/3+1:], func(m *message) bool { return m.key == msgs[n/3].key })
-			s.tolerate(sameKey, len(sameKey), s.mode.because(boundary.DeliverOrderHeadOfLine, boundary.KeyWaits,
+			s.tolerate(sameKey, len(sameKey), s.mode.exemptionIfDeclared(boundary.DeliverOrderHeadOfLine, boundary.KeyWaits,
 				"the broker delivers later messages of the culprit's key with it, and they may not run first"))
 		}
 		s.finish(Stuck, stuckLimit)
@@ -64,7 +64,7 @@ func crashingMessage(restartDelay time.Duration) func(*scene) {
 
 // failingBatchMember has one message fail every batch that it is part of.
 func failingBatchMember(s *scene) {
-	size := s.size(20, 100)
+	size := s.backlogSize(20, 100)
 	culprit := s.publish(3*size, func(i int, o *order) {
 		if i == size/2 {
 			o.behavior = broken
@@ -93,16 +93,16 @@ func (s *scene) publishBusyKey(n int) []*message {
 	})
 }
 
-// deploys replaces the consumer more often than the delivery limit allows, while
+// runFrequentDeploys replaces the consumer more often than the delivery limit allows, while
 // messages wait behind a busy key. A consumer can handle all its prefetched
 // messages of that key within DrainTimeout.
-func deploys(s *scene) {
+func runFrequentDeploys(s *scene) {
 	msgs := s.publishBusyKey(150)
-	do := takes(500 * time.Millisecond)
+	do := succeedAfter(500 * time.Millisecond)
 	for range 10 {
-		before := len(s.matching(msgs, handled))
+		before := len(s.matching(msgs, isHandled))
 		p := s.start(strict, do)
-		s.await(Lease, func() bool { return len(s.matching(msgs, handled)) > before })
+		s.await(Lease, func() bool { return len(s.matching(msgs, isHandled)) > before })
 		time.Sleep(700 * time.Millisecond)
 		s.stop(p)
 	}
@@ -111,19 +111,19 @@ func deploys(s *scene) {
 	s.expectNoRepeats(msgs)
 }
 
-// pauses pauses the consumer more often than the delivery limit allows, each time for over a lease.
-func pauses(s *scene) {
+// runFrequentPauses pauses the consumer more often than the delivery limit allows, each time for over a lease.
+func runFrequentPauses(s *scene) {
 	msgs := s.publishBusyKey(100)
 	o := strict
 	o.Pauser = new(broker.Pauser)
-	s.start(o, takes(500*time.Millisecond))
+	s.start(o, succeedAfter(500*time.Millisecond))
 	s.awaitEffects(msgs, 1)
 	for range 7 {
 		o.Pauser.Pause()
 		time.Sleep(time.Second)
-		before := len(s.matching(msgs, handled))
+		before := len(s.matching(msgs, isHandled))
 		time.Sleep(Lease)
-		if n := len(s.matching(msgs, handled)) - before; n > 0 {
+		if n := len(s.matching(msgs, isHandled)) - before; n > 0 {
 			s.failf(Hammered, "", "%d messages took effect during a pause", n)
 		}
 		o.Pauser.Resume()
@@ -135,10 +135,10 @@ func pauses(s *scene) {
 
 const outageLength = 10 * time.Minute
 
-// outage makes every handler return the failure for ten minutes, from the middle of a backlog.
-func outage(failure error) func(*scene) {
+// handlerOutage makes every handler return the failure for ten minutes, from the middle of a backlog.
+func handlerOutage(failure error) func(*scene) {
 	return func(s *scene) {
-		msgs := s.publish(s.size(60, 2500), nil)
+		msgs := s.publish(s.backlogSize(60, 2500), nil)
 		var down atomic.Bool
 		var successes, failures atomic.Int64
 		p := s.start(strict, func(ctx context.Context, p *process, m *message, d *broker.Delivery) error {
@@ -202,7 +202,7 @@ const allBadLimit = time.Hour
 
 // allBad has a backlog of messages that all fail, and healthy ones behind it.
 func allBad(s *scene) {
-	s.publish(s.size(40, 2500), func(_ int, o *order) { o.behavior = broken })
+	s.publish(s.backlogSize(40, 2500), func(_ int, o *order) { o.behavior = broken })
 	s.publish(10, nil)
 	s.start(strict, func(ctx context.Context, p *process, m *message, d *broker.Delivery) error {
 		if err := quick(ctx, p, m, d); m.behavior != broken {
@@ -220,7 +220,7 @@ const parkable = 2000
 
 // postponedInFront has messages that are postponed until those behind them have taken effect.
 func postponedInFront(s *scene) {
-	n := s.size(100, 3000)
+	n := s.backlogSize(100, 3000)
 	if s.mode.Entity.Ordered {
 		n = min(n, parkable)
 	}
@@ -237,7 +237,7 @@ func postponedInFront(s *scene) {
 		}
 		return quick(ctx, p, m, d)
 	})
-	s.expect(Starved, time.Minute, healthy, fmt.Sprintf("handled, behind %d postponed ones,", len(waiting)), handled)
+	s.expect(Starved, time.Minute, healthy, fmt.Sprintf("handled, behind %d postponed ones,", len(waiting)), isHandled)
 	released.Store(true)
 	s.finish(Stuck, stuckLimit)
 }
@@ -245,7 +245,7 @@ func postponedInFront(s *scene) {
 // failingKeyInFront has a backlog of one key that fails, and other keys behind it. The messages
 // of that key may be dead-lettered, but only after a handler has tried them.
 func failingKeyInFront(s *scene) {
-	failing := s.publish(s.size(200, parkable), func(_ int, o *order) { o.key, o.behavior = "failing", broken })
+	failing := s.publish(s.backlogSize(200, parkable), func(_ int, o *order) { o.key, o.behavior = "failing", broken })
 	healthy := s.publish(20, nil)
 	var fixed atomic.Bool
 	s.start(broker.ConsumeOptions{}, func(ctx context.Context, p *process, m *message, d *broker.Delivery) error {
@@ -254,7 +254,7 @@ func failingKeyInFront(s *scene) {
 		}
 		return errHandler
 	})
-	s.expect(Starved, time.Minute, healthy, fmt.Sprintf("handled, behind %d of a failing key,", len(failing)), handled)
+	s.expect(Starved, time.Minute, healthy, fmt.Sprintf("handled, behind %d of a failing key,", len(failing)), isHandled)
 	time.Sleep(time.Minute)
 	fixed.Store(true)
 	s.finish(Stuck, stuckLimit)

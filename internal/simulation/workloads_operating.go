@@ -54,8 +54,8 @@ func handlerTimeout(s *scene) {
 // turnsSlow makes a consumer slow down after it has prefetched many messages. It
 // then starts a fast consumer, which must take over the work.
 func turnsSlow(s *scene) {
-	msgs := s.publish(s.size(500, 6000), func(_ int, o *order) { o.padding = 1 }) // the ledger then counts those held
-	fast, slow := takes(time.Millisecond), takes(10*time.Second)
+	msgs := s.publish(s.backlogSize(500, 6000), func(_ int, o *order) { o.padding = 1 }) // the ledger then counts those held
+	fast, slow := succeedAfter(time.Millisecond), succeedAfter(10*time.Second)
 	var calls atomic.Int64
 	turned := func() bool { return calls.Load() > int64(len(msgs)*2/5) }
 	s.start(strict, func(ctx context.Context, p *process, m *message, d *broker.Delivery) error {
@@ -81,7 +81,7 @@ func turnsSlow(s *scene) {
 	const leastPrefetch = 64 + 8 // with those that are running
 	time.Sleep(30 * time.Second)
 	var held int
-	s.ledger.with(func() { held = s.ledger.held })
+	s.ledger.withLock(func() { held = s.ledger.held })
 	if held > leastPrefetch || !helped.Load() {
 		s.failf(Hoarded, "", "after 30 s, %d deliveries are held; the quick consumer got work: %t", held, helped.Load())
 	}
@@ -97,7 +97,7 @@ func newReplica(s *scene) {
 			if counts[i].Add(1); measured.Load() {
 				return nil
 			}
-			return takes(2*time.Second)(ctx, p, m, d)
+			return succeedAfter(2*time.Second)(ctx, p, m, d)
 		})
 	}
 	traffic := func(length time.Duration) {
@@ -146,7 +146,7 @@ func movedPartition(s *scene) {
 
 // gracefulStop restarts a consumer once, when the other keys have run ahead of a busy one.
 func gracefulStop(s *scene) {
-	msgs := s.publishBusyKey(s.size(300, 4000))
+	msgs := s.publishBusyKey(s.backlogSize(300, 4000))
 	p := s.start(strict, quick)
 	s.awaitEffects(msgs, len(msgs)*3/5)
 	s.stop(p)
@@ -162,11 +162,11 @@ func gracefulStop(s *scene) {
 func largeBodies(s *scene) {
 	const heldLimit, limit, padding = 80 << 20, 128 << 20, 250 << 10
 	s.publish(6000, nil)
-	large := s.publish(s.size(700, 1600), func(_ int, o *order) { o.padding = padding })
+	large := s.publish(s.backlogSize(700, 1600), func(_ int, o *order) { o.padding = padding })
 	if s.broker.Slow != nil && !s.mode.ClosesUnderMutex {
 		s.broker.Slow(10 * time.Millisecond) // so that credit is granted before the first large body arrives
 	}
-	before, fast, slow := measure().heap, takes(100*time.Microsecond), takes(5*time.Second)
+	before, fast, slow := measureFootprint().heap, succeedAfter(100*time.Microsecond), succeedAfter(5*time.Second)
 	s.start(broker.ConsumeOptions{DrainTimeout: time.Second}, func(ctx context.Context, p *process, m *message, d *broker.Delivery) error {
 		if m.padding > 0 {
 			return slow(ctx, p, m, d)
@@ -177,9 +177,9 @@ func largeBodies(s *scene) {
 	for range 3 {
 		time.Sleep(3 * time.Second)
 		var held int
-		s.ledger.with(func() { held = s.ledger.held })
-		measure() // a second collection empties the pools
-		grown, heapLimit := measure().heap-before, limit
+		s.ledger.withLock(func() { held = s.ledger.held })
+		measureFootprint() // a second collection empties the pools
+		grown, heapLimit := measureFootprint().heap-before, limit
 		if s.mode.CopiesBodies {
 			heapLimit += held
 		}
@@ -193,10 +193,10 @@ func largeBodies(s *scene) {
 // deadBroker kills the broker under two consumers that hold messages behind busy keys.
 func deadBroker(s *scene) {
 	msgs := s.publish(100, func(i int, o *order) { o.key = fmt.Sprint("k", i%4) })
-	consumers := []*process{s.start(strict, takes(50*time.Millisecond)), s.start(strict, takes(50*time.Millisecond))}
+	consumers := []*process{s.start(strict, succeedAfter(50*time.Millisecond)), s.start(strict, succeedAfter(50*time.Millisecond))}
 	s.awaitEffects(msgs, len(msgs)/3)
 	s.schedulef("the broker is killed")
-	s.strike(event{kind: Kill})
+	s.injectFault(event{kind: Kill})
 	s.finish(Stuck, 2*time.Minute)
 	for _, p := range consumers {
 		s.expectHealthy(p)
@@ -212,13 +212,13 @@ func lostConnections(s *scene) {
 			o.key = "busy"
 		}
 	}
-	consumers := []*process{s.start(strict, takes(40*time.Millisecond)), s.start(strict, takes(40*time.Millisecond))}
-	msgs := s.publish(s.size(150, 1500), busy)
+	consumers := []*process{s.start(strict, succeedAfter(40*time.Millisecond)), s.start(strict, succeedAfter(40*time.Millisecond))}
+	msgs := s.publish(s.backlogSize(150, 1500), busy)
 	s.awaitEffects(msgs, len(msgs)/3)
 	for range 2 {
 		s.schedulef("the connections break")
 		for _, p := range consumers {
-			p.sever(0, false)
+			p.disconnect(0, false)
 		}
 		for range 5 {
 			time.Sleep(100 * time.Millisecond)
@@ -231,11 +231,11 @@ func lostConnections(s *scene) {
 // lateCredential makes a consumer reconnect while its password has expired, and renews it later.
 func lateCredential(s *scene) {
 	msgs := s.publish(100, nil)
-	p := s.start(strict, takes(50*time.Millisecond))
+	p := s.start(strict, succeedAfter(50*time.Millisecond))
 	s.awaitEffects(msgs, len(msgs)/3)
 	s.schedulef("the password expires")
 	s.expired.Store(true)
-	p.sever(0, false)
+	p.disconnect(0, false)
 	began := time.Now()
 	time.Sleep(2 * Lease)
 	s.stallReport(p, began)()

@@ -15,18 +15,18 @@ func Mark(err error) error {
 	if err == nil {
 		return nil
 	}
-	return marked{err}
+	return throttledError{err}
 }
 
 // Is reports whether err wraps an error that [Mark] returned.
 func Is(err error) bool {
-	_, ok := errors.AsType[marked](err)
+	_, ok := errors.AsType[throttledError](err)
 	return ok
 }
 
-type marked struct{ error }
+type throttledError struct{ error }
 
-func (e marked) Unwrap() error { return e.error }
+func (e throttledError) Unwrap() error { return e.error }
 
 // Paced is implemented by a driver.Publisher whose requests go through a Pacer.
 // While the Pacer delays a request, package driver merges the Publish calls that

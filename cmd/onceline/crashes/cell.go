@@ -104,7 +104,7 @@ func (r *cellRun) runRounds(ctx context.Context) (err error) {
 	if err := r.drain(ctx); err != nil {
 		return fmt.Errorf("drain: %w", err)
 	}
-	return r.retire(ctx, r.main)
+	return r.stopConsumer(ctx, r.main)
 }
 
 // nextEvent waits for a consumer's event, updates the run's state from it and returns it.
@@ -225,7 +225,7 @@ func (r *cellRun) runRound(ctx context.Context, n int) error {
 			continue
 		}
 		if err != nil {
-			if missing := r.unhandled(ids); len(missing) > 0 {
+			if missing := r.unhandledIDs(ids); len(missing) > 0 {
 				return fmt.Errorf("%w; messages not yet handled: %s", err, strings.Join(missing, ", "))
 			}
 			if !disturbed {
@@ -241,7 +241,7 @@ func (r *cellRun) runRound(ctx context.Context, n int) error {
 			}
 			disturbed = true
 			r.rounds = append(r.rounds, Round{ID: e.ID})
-			if err := r.disturb(ctx, n, e, ids); err != nil {
+			if err := r.injectFault(ctx, n, e, ids); err != nil {
 				return err
 			}
 		case e.Event == handled && e.Parked:
@@ -275,6 +275,6 @@ func (r *cellRun) allHandled(ids []string) bool {
 	return !slices.ContainsFunc(ids, func(id string) bool { return !r.acked[id] && r.handled[id] == nil })
 }
 
-func (r *cellRun) unhandled(ids []string) []string {
+func (r *cellRun) unhandledIDs(ids []string) []string {
 	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return r.acked[id] || r.handled[id] != nil })
 }

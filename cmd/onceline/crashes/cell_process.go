@@ -40,9 +40,9 @@ func (r *cellRun) launchConsumer(single bool) (*consumer, error) {
 	return c, nil
 }
 
-// retire closes a consumer's input so that it exits cleanly, and waits for the
+// stopConsumer closes a consumer's input so that it exits cleanly, and waits for the
 // exit.
-func (r *cellRun) retire(ctx context.Context, c *consumer) error {
+func (r *cellRun) stopConsumer(ctx context.Context, c *consumer) error {
 	c.CloseInput()
 	for !r.exited[c] {
 		if _, err := r.nextEvent(ctx); err != nil {

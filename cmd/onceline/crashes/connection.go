@@ -39,8 +39,8 @@ func (w *storeConns) dial(ctx context.Context, network, addr string) (net.Conn, 
 	return made, nil
 }
 
-// arm makes the next commit pause at the trigger t.
-func (w *storeConns) arm(t *trigger) {
+// pauseNextCommit makes the next commit pause at the trigger t.
+func (w *storeConns) pauseNextCommit(t *trigger) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.armed = t

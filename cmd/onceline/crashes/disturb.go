@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// disturb injects the cell's fault into the consumer that sent e, which has
+// injectFault injects the cell's fault into the consumer that sent e, which has
 // reached the cell's point. n is the round, and ids are the IDs of its messages.
-func (r *cellRun) disturb(ctx context.Context, n int, e event, ids []string) error {
+func (r *cellRun) injectFault(ctx context.Context, n int, e event, ids []string) error {
 	var err error
 	switch r.Disturbance {
 	case Kill:
@@ -18,7 +18,7 @@ func (r *cellRun) disturb(ctx context.Context, n int, e event, ids []string) err
 		}
 		return err
 	case Freeze:
-		return r.freeze(ctx, n, e, ids)
+		return r.freezeConsumer(ctx, n, e, ids)
 	case CutStore:
 		e.from.sendCommand(command{Seq: e.Seq, Do: cutOff})
 		return nil
@@ -35,9 +35,9 @@ func (r *cellRun) disturb(ctx context.Context, n int, e event, ids []string) err
 	return nil
 }
 
-// freeze suspends the consumer that sent e until a replacement consumer has
+// freezeConsumer suspends the consumer that sent e until a replacement consumer has
 // taken over, and then resumes it.
-func (r *cellRun) freeze(ctx context.Context, n int, e event, ids []string) error {
+func (r *cellRun) freezeConsumer(ctx context.Context, n int, e event, ids []string) error {
 	zombie := e.from
 	delete(r.reported, zombie.name+" "+e.ID) // forget earlier failures, to wait for this attempt's result
 	if err := zombie.Freeze(ctx); err != nil {
@@ -59,7 +59,7 @@ func (r *cellRun) freeze(ctx context.Context, n int, e event, ids []string) erro
 	for !r.replacementPaused && !r.allHandled(ids) && busy < 3 {
 		o, err := r.nextEvent(ctx)
 		if err != nil {
-			return fmt.Errorf("wait for the second consumer to take over: %w; messages not yet handled: %s", err, strings.Join(r.unhandled(ids), ", "))
+			return fmt.Errorf("wait for the second consumer to take over: %w; messages not yet handled: %s", err, strings.Join(r.unhandledIDs(ids), ", "))
 		}
 		if o.from != other {
 			continue // an event from before the freeze
@@ -80,7 +80,7 @@ func (r *cellRun) freeze(ctx context.Context, n int, e event, ids []string) erro
 			return fmt.Errorf("wait for the resumed consumer's result: %w", err)
 		}
 	}
-	if err := r.retire(ctx, zombie); err != nil {
+	if err := r.stopConsumer(ctx, zombie); err != nil {
 		return err
 	}
 	r.frozen = false
@@ -90,7 +90,7 @@ func (r *cellRun) freeze(ctx context.Context, n int, e event, ids []string) erro
 			return err
 		}
 	} else if r.store.kind == positionKind { // the next round needs a consumer that takes batches
-		if err := r.retire(ctx, other); err != nil {
+		if err := r.stopConsumer(ctx, other); err != nil {
 			return err
 		}
 	} else {

@@ -15,7 +15,7 @@ const (
 	Never Seen = "never"
 )
 
-func seen(n int) Seen {
+func classifyEffectCount(n int) Seen {
 	switch {
 	case n <= 0:
 		return Never
@@ -50,9 +50,9 @@ func (w promise) String() string {
 	return s
 }
 
-// want returns the promised result for a round of a cell. docs/reference/effects.md
+// promiseForRound returns the promised result for a round of a cell. docs/reference/effects.md
 // describes the same rules.
-func want(s *Store, c Cell, round int) promise {
+func promiseForRound(s *Store, c Cell, round int) promise {
 	yes, no := true, false
 	is := func(effects ...Seen) promise { return promise{effects: effects} }
 	wired := c.Point == InCommit && s.Server != ""

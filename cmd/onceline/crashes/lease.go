@@ -43,9 +43,9 @@ func (h hookedLeases) Complete(ctx context.Context, rs []*dedup.Reservation) {
 	h.LeaseDriver.Complete(ctx, rs)
 }
 
-// lease returns a guard that protects an external effect with a Redis lease. It always
+// newLeaseGuard returns a guard that protects an external effect with a Redis lease. It always
 // passes the fencing number, which the destination may ignore.
-func lease(ctx context.Context, w *worker, _ *database) (*guard, error) {
+func newLeaseGuard(ctx context.Context, w *worker, _ *database) (*guard, error) {
 	lines := newStoreConns(w, "complete")
 	client, err := openRedis(w.spec.Address, lines)
 	if err != nil {

@@ -162,7 +162,7 @@ func (m *matrix) run(ctx context.Context) {
 		_, had := m.server(c)
 		switch why := c.Applies(); {
 		case why != "":
-			m.finished(&Result{Cell: c, NotApplicable: why})
+			m.recordResult(&Result{Cell: c, NotApplicable: why})
 		case !had:
 		case c.Disturbance == Restart:
 			restarts[c.Store] = append(restarts[c.Store], c)
@@ -251,7 +251,7 @@ func (m *matrix) runOne(ctx context.Context, s *server, c Cell, w *WrongCell) {
 	m.mu.Unlock()
 	r := runCell(ctx, c, name, s)
 	if w == nil {
-		m.finished(r)
+		m.recordResult(r)
 		return
 	}
 	m.mu.Lock()
@@ -262,7 +262,7 @@ func (m *matrix) runOne(ctx context.Context, s *server, c Cell, w *WrongCell) {
 	}
 }
 
-func (m *matrix) finished(r *Result) {
+func (m *matrix) recordResult(r *Result) {
 	m.mu.Lock()
 	m.report.Results = append(m.report.Results, r)
 	m.mu.Unlock()

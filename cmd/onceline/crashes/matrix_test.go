@@ -190,7 +190,7 @@ func TestWanted(t *testing.T) {
 		if !ok {
 			t.Fatal(c.store)
 		}
-		if got := want(s, Cell{Store: c.store, Disturbance: c.what, Point: c.at}, c.round).String(); got != c.want {
+		if got := promiseForRound(s, Cell{Store: c.store, Disturbance: c.what, Point: c.at}, c.round).String(); got != c.want {
 			t.Errorf("%s, %s %s, round %d: %s, want %s", c.store, c.what, c.at, c.round, got, c.want)
 		}
 	}

@@ -57,7 +57,7 @@ func (r *cellRun) reconcileCalls(ctx context.Context) error {
 	}
 	_, err := r.calls.Reconcile(ctx, func(_ context.Context, c dedup.Call) (dedup.Answer, []byte, string, error) {
 		n := r.externalEffects[c.ID]
-		r.listed[c.ID] = seen(n)
+		r.listed[c.ID] = classifyEffectCount(n)
 		if n > 0 {
 			return dedup.TookPlace, []byte("done"), "asked the provider", nil
 		}
@@ -80,9 +80,9 @@ func (r *cellRun) checkEffects(ctx context.Context, result *Result) error {
 		o := &r.rounds[i]
 		disturbed[o.ID] = true
 		o.Times = effects[o.ID]
-		o.Effects = seen(o.Times)
+		o.Effects = classifyEffectCount(o.Times)
 		o.Meanwhile, o.Listed = r.listed[o.ID], r.listed[o.ID] != ""
-		w := want(r.store, r.Cell, i)
+		w := promiseForRound(r.store, r.Cell, i)
 		o.Wanted = w.String()
 		o.OK = slices.Contains(w.effects, o.Effects) && !o.Blocked &&
 			(w.listed == nil || *w.listed == o.Listed) && (!o.Listed || w.meanwhile == "" || w.meanwhile == o.Meanwhile)

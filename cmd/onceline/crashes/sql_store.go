@@ -44,13 +44,13 @@ func (w *worker) beforeCommit(lines *storeConns) {
 	switch {
 	case t == nil:
 	case lines != nil:
-		lines.arm(t)
+		lines.pauseNextCommit(t)
 	default:
 		w.passed = w.sendRequest(event{Event: passing, ID: id, Point: InCommit})
 	}
 }
 
-func inbox(_ context.Context, w *worker, d *database) (*guard, error) {
+func newInboxGuard(_ context.Context, w *worker, d *database) (*guard, error) {
 	return inboxOver(w, d, d.store, func(ctx context.Context, tx *sql.Tx, id string) error {
 		_, err := tx.ExecContext(ctx, d.insert, id)
 		return err
@@ -85,7 +85,7 @@ type storedPosition struct {
 	at dedup.Partition
 }
 
-func positions(_ context.Context, w *worker, d *database) (*guard, error) {
+func newPositionGuard(_ context.Context, w *worker, d *database) (*guard, error) {
 	p := dedup.NewPosition[*sql.Tx](hookedStore[*sql.Tx]{d.store, w, d.wires}, "consumer", quickRetries)
 	return &guard{position: storedPosition{p, w, d, dedup.Partition{Topic: w.spec.Cell}}}, nil
 }
@@ -132,7 +132,7 @@ func callOptions(keyed bool) dedup.CallOptions {
 	return o
 }
 
-func calls(keyed bool) func(context.Context, *worker, *database) (*guard, error) {
+func callGuardOpener(keyed bool) func(context.Context, *worker, *database) (*guard, error) {
 	return func(_ context.Context, w *worker, d *database) (*guard, error) {
 		c, err := dedup.NewCalls(hookedCalls{d.calls, w, d.wires}, w.spec.Cell, callOptions(keyed))
 		if err != nil {

@@ -14,12 +14,12 @@ const (
 	Redis    = "redis"
 )
 
-// kind is the type of a store. It determines which guarantees the store's cells
+// storeKind is the type of a store. It determines which guarantees the store's cells
 // are checked against.
-type kind uint8
+type storeKind uint8
 
 const (
-	inboxKind kind = iota
+	inboxKind storeKind = iota
 	positionKind
 	leaseKind
 	callKind
@@ -35,7 +35,7 @@ type Store struct {
 	// Wrong is true if the store has a deliberate mistake that loses or repeats effects.
 	Wrong bool
 
-	kind kind
+	kind storeKind
 	// destinationChecks is true if the effect's destination checks fencing numbers or idempotency
 	// keys.
 	destinationChecks bool
@@ -73,15 +73,15 @@ func (s *Store) open(ctx context.Context, w *worker) (*guard, error) {
 // Stores returns all stores, with the wrong ones last.
 func Stores() []Store {
 	stores := []Store{
-		{Name: "sqlite inbox", What: "marker and effect in one transaction", openDB: openSQLite, guard: inbox},
-		{Name: "sqlite call", What: "a record before and after a call to a provider without idempotency keys", kind: callKind, openDB: openSQLite, guard: calls(false)},
+		{Name: "sqlite inbox", What: "marker and effect in one transaction", openDB: openSQLite, guard: newInboxGuard},
+		{Name: "sqlite call", What: "a record before and after a call to a provider without idempotency keys", kind: callKind, openDB: openSQLite, guard: callGuardOpener(false)},
 		{Name: "postgres inbox", What: "marker and effect in one transaction, with pgx", Server: Postgres, openDB: openPostgres, guard: inboxPgx},
-		{Name: "postgres position", What: "the last offset and the effects of a batch in one transaction", Server: Postgres, kind: positionKind, openDB: openPostgres, guard: positions},
-		{Name: "postgres call", What: "a record before and after a call to a provider without idempotency keys", Server: Postgres, kind: callKind, openDB: openPostgres, guard: calls(false)},
-		{Name: "postgres call.keyed", What: "the same, with a provider that supports idempotency keys", Server: Postgres, kind: callKind, destinationChecks: true, openDB: openPostgres, guard: calls(true)},
-		{Name: "mariadb inbox", What: "marker and effect in one transaction", Server: MariaDB, openDB: openMariaDB, guard: inbox},
-		{Name: "redis lease", What: "a reservation before the effect and a record after it", Server: Redis, kind: leaseKind, guard: lease},
-		{Name: "redis lease.fenced", What: "the same, and the destination refuses a lower fencing number", Server: Redis, kind: leaseKind, destinationChecks: true, guard: lease},
+		{Name: "postgres position", What: "the last offset and the effects of a batch in one transaction", Server: Postgres, kind: positionKind, openDB: openPostgres, guard: newPositionGuard},
+		{Name: "postgres call", What: "a record before and after a call to a provider without idempotency keys", Server: Postgres, kind: callKind, openDB: openPostgres, guard: callGuardOpener(false)},
+		{Name: "postgres call.keyed", What: "the same, with a provider that supports idempotency keys", Server: Postgres, kind: callKind, destinationChecks: true, openDB: openPostgres, guard: callGuardOpener(true)},
+		{Name: "mariadb inbox", What: "marker and effect in one transaction", Server: MariaDB, openDB: openMariaDB, guard: newInboxGuard},
+		{Name: "redis lease", What: "a reservation before the effect and a record after it", Server: Redis, kind: leaseKind, guard: newLeaseGuard},
+		{Name: "redis lease.fenced", What: "the same, and the destination refuses a lower fencing number", Server: Redis, kind: leaseKind, destinationChecks: true, guard: newLeaseGuard},
 	}
 	return append(stores, wrongStores()...)
 }

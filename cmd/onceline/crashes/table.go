@@ -127,7 +127,7 @@ func (r *Report) wrongTable(w io.Writer) error {
 	}
 	wrong := slices.Clone(r.Wrong)
 	place := func(c Cell) int {
-		return slices.IndexFunc(mistakes, func(w mistake) bool { return w.name == c.Store })
+		return slices.IndexFunc(mistakes, func(w wrongStore) bool { return w.name == c.Store })
 	}
 	slices.SortFunc(wrong, func(a, b *WrongResult) int {
 		if d := place(a.Cell) - place(b.Cell); d != 0 {

@@ -336,7 +336,7 @@ func (w *worker) follow(ctx context.Context, conn broker.Conn, p position) error
 
 // applyBatch applies one batch, retrying as long as necessary, and acks it.
 func (w *worker) applyBatch(ctx context.Context, r broker.Receiver, p position, prev int64, ds []broker.Delivery) (int64, error) {
-	id := w.retarget(ds)
+	id := w.moveTriggerToBatch(ds)
 	w.setCurrentID(id)
 	w.reachPoint(BeforeClaim, id)
 	for {
@@ -375,9 +375,9 @@ func (w *worker) applyBatch(ctx context.Context, r broker.Receiver, p position, 
 	return prev, nil
 }
 
-// retarget moves the trigger to the first message of a batch with several messages, so
+// moveTriggerToBatch moves the trigger to the first message of a batch with several messages, so
 // that the disturbance affects the whole batch. It returns the first message's ID.
-func (w *worker) retarget(ds []broker.Delivery) string {
+func (w *worker) moveTriggerToBatch(ds []broker.Delivery) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if t := w.trigger; t != nil {

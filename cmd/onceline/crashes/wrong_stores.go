@@ -16,19 +16,19 @@ type WrongCell struct {
 	Shows Seen
 }
 
-// mistake describes a wrong store, and the disturbance that exposes its mistake.
-type mistake struct {
+// wrongStore describes a wrong store, and the disturbance that exposes its mistake.
+type wrongStore struct {
 	name, what, server string
 	openDB             func(ctx context.Context, address string, w *storeConns) (*database, error)
 	guard              func(ctx context.Context, w *worker, d *database) (*guard, error)
-	kind               kind
+	kind               storeKind
 	point              Point
 	disturbance        Disturbance
 	shows              Seen
 }
 
 // mistakes lists common mistakes in hand-written dedup stores.
-var mistakes = []mistake{
+var mistakes = []wrongStore{
 	{"sqlite: select, then insert", "checks for the marker, and then writes it with the effect", "", openSQLite, wrongSQL(selectFirst), inboxKind, AfterClaim, Freeze, Twice},
 	{"sqlite: marker first", "commits the marker, and then the effect", "", openSQLite, wrongSQL(markerFirst), inboxKind, AfterClaim, Kill, Never},
 	{"sqlite: marker last", "commits the effect, and then the marker", "", openSQLite, wrongSQL(markerLast), inboxKind, AfterEffect, Kill, Twice},

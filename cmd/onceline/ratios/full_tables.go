@@ -29,8 +29,8 @@ func fullGroup(o *Options) group {
 				}},
 			{Promise{Name: "postgres.bytes-timed", What: "bytes per marker with an event time, including the index, at a million markers a day", Bound: 95, Most: true, Unit: "B", Exact: true},
 				func(ctx context.Context, x *fullBench) (sample, error) {
-					return x.measureBytes(ctx, dayTable(x.oldest()), func(i int) time.Time { // spread evenly over the day
-						return x.oldest().Add(time.Duration(float64(day) * float64(i) / float64(x.markers)))
+					return x.measureBytes(ctx, dayTable(x.oldestDay()), func(i int) time.Time { // spread evenly over the day
+						return x.oldestDay().Add(time.Duration(float64(day) * float64(i) / float64(x.markers)))
 					})
 				}},
 			{Promise{Name: "postgres.drop", What: "time to drop a day of a million markers, with two concurrent writers", Bound: 1, Most: true, Unit: "s"},
@@ -94,8 +94,8 @@ func newFullBench(ctx context.Context, o *Options) (*fullBench, error) {
 // now is the store's clock.
 func (x *fullBench) now() time.Time { return x.began.Add(time.Duration(x.moved.Load()) * day) }
 
-// oldest returns the first day of the dedup window.
-func (x *fullBench) oldest() time.Time {
+// oldestDay returns the first day of the dedup window.
+func (x *fullBench) oldestDay() time.Time {
 	return x.now().Truncate(day).Add(-time.Duration(x.days) * day)
 }
 
@@ -110,7 +110,7 @@ func (x *fullBench) measureBytes(ctx context.Context, table string, at func(i in
 	for from := 0; from < x.markers; from += size {
 		keys := make([]dedup.Key, min(size, x.markers-from))
 		for i := range keys {
-			keys[i] = key(from + i)
+			keys[i] = dedupKey(from + i)
 			keys[i].At = at(from + i)
 		}
 		if err := x.s.Transact(ctx, func(tx pgx.Tx) error {
@@ -136,7 +136,7 @@ func (x *fullBench) measureBytes(ctx context.Context, table string, at func(i in
 // with one statement per table.
 func (x *fullBench) fill(ctx context.Context) error {
 	for number := range x.days {
-		at := x.oldest().Add(time.Duration(number) * day)
+		at := x.oldestDay().Add(time.Duration(number) * day)
 		var rows int
 		if err := x.pool.QueryRow(ctx, "SELECT count(*) FROM "+dayTable(at)).Scan(&rows); err != nil {
 			return err
@@ -181,7 +181,7 @@ func (x *fullBench) measureDrops(ctx context.Context, who string) (*dropResults,
 // drop must wait for a slow handler, and its duration is not recorded.
 func (x *fullBench) dropOne(ctx context.Context, d *dropResults, slow bool) error {
 	in := dedup.New[pgx.Tx](x.s, fmt.Sprint("drop ", x.moved.Load()), dedup.Options{})
-	today, oldest := x.now(), dayTable(x.oldest())
+	today, oldest := x.now(), dayTable(x.oldestDay())
 	inserting, stop := context.WithCancel(ctx)
 	defer stop()
 	var all sync.WaitGroup

@@ -21,13 +21,13 @@ const (
 )
 
 func markerByHand(id int) (dedup.Marker, error) {
-	return dedup.Key{Consumer: "hand", ID: key(id).ID}.Marker()
+	return dedup.Key{Consumer: "hand", ID: dedupKey(id).ID}.Marker()
 }
 
 // byHandSingly is the hand-written equivalent of singles.
-func (x *postgresBench) byHandSingly(n int) way {
-	return way{n, func(ctx context.Context) error {
-		for _, id := range x.ids(n) {
+func (x *postgresBench) byHandSingly(n int) workload {
+	return workload{n, func(ctx context.Context) error {
+		for _, id := range x.newIDs(n) {
 			if err := x.onceByHand(ctx, id); err != nil {
 				return err
 			}
@@ -53,17 +53,17 @@ func (x *postgresBench) onceByHand(ctx context.Context, id int) error {
 	if tag.RowsAffected() != 1 {
 		return fmt.Errorf("hand-written inbox: message %d already has a marker", id)
 	}
-	if err := effect(ctx, tx, id); err != nil {
+	if err := applyEffect(ctx, tx, id); err != nil {
 		return err
 	}
 	return tx.Commit(ctx)
 }
 
 // byHandPipelined is the hand-written equivalent of pipelined.
-func (x *postgresBench) byHandPipelined(size, times int) way {
-	return way{size * times, func(ctx context.Context) error {
+func (x *postgresBench) byHandPipelined(size, times int) workload {
+	return workload{size * times, func(ctx context.Context) error {
 		for range times {
-			if err := x.batchByHand(ctx, x.ids(size)); err != nil {
+			if err := x.batchByHand(ctx, x.newIDs(size)); err != nil {
 				return err
 			}
 		}
@@ -102,7 +102,7 @@ func (x *postgresBench) batchByHand(ctx context.Context, ids []int) error {
 	}
 	b := &pgx.Batch{}
 	for _, id := range ids {
-		queue(b, id)
+		queueEffect(b, id)
 	}
 	if err := tx.SendBatch(ctx, b).Close(); err != nil {
 		return err

@@ -23,17 +23,17 @@ const roundTrip = 2700 * time.Microsecond
 // postgresGroup compares the ways of applying messages, and measures package dedup's
 // overhead.
 func postgresGroup(o *Options) group {
-	single := func(x *postgresBench) way { return x.singles(100) }
-	beside := func(parts int, base, ours func(x *postgresBench) way) func(context.Context, *postgresBench) (sample, error) {
+	single := func(x *postgresBench) workload { return x.oneAtATime(100) }
+	beside := func(parts int, base, ours func(x *postgresBench) workload) func(context.Context, *postgresBench) (sample, error) {
 		return func(ctx context.Context, x *postgresBench) (sample, error) {
-			return pairs(ctx, o.Pairs, parts, base(x), ours(x))
+			return measurePairs(ctx, o.Pairs, parts, base(x), ours(x))
 		}
 	}
 	// longer returns a measurement of the time that package dedup takes, divided
 	// by the time that the hand-written code takes.
-	longer := func(byHand, ours func(x *postgresBench) way) func(context.Context, *postgresBench) (sample, error) {
+	longer := func(byHand, ours func(x *postgresBench) workload) func(context.Context, *postgresBench) (sample, error) {
 		return func(ctx context.Context, x *postgresBench) (sample, error) {
-			s, err := pairs(ctx, o.Pairs, 10, byHand(x), ours(x))
+			s, err := measurePairs(ctx, o.Pairs, 10, byHand(x), ours(x))
 			for i := range s.values {
 				s.values[i] = 1 / s.values[i]
 			}
@@ -43,17 +43,17 @@ func postgresGroup(o *Options) group {
 	return &groupOf[*postgresBench]{"PostgreSQL", func(ctx context.Context, o *Options) (*postgresBench, error) { return newPostgresBench(ctx, 0) },
 		[]measurement[*postgresBench]{
 			{Promise{Name: "postgres.pipelined", What: "inbox throughput, pipelined batches of 100 ÷ one message per transaction", Bound: 15, Unit: "×"},
-				beside(1, single, func(x *postgresBench) way { return x.pipelined(100, 10, false) })},
+				beside(1, single, func(x *postgresBench) workload { return x.pipelinedBatches(100, 10, false) })},
 			{Promise{Name: "postgres.sequential", What: "inbox throughput, batches of 100 with sequential effects ÷ one message per transaction", Bound: 5, Unit: "×"},
-				beside(1, single, func(x *postgresBench) way { return x.sequential(100, 4) })},
+				beside(1, single, func(x *postgresBench) workload { return x.sequentialBatches(100, 4) })},
 			{Promise{Name: "postgres.position", What: "throughput, stored position with pipelined batches of 100 ÷ inbox with one message per transaction", Bound: 20, Unit: "×"},
-				beside(1, single, func(x *postgresBench) way { return x.position(100, 15) })},
+				beside(1, single, func(x *postgresBench) workload { return x.positionBatches(100, 15) })},
 			{Promise{Name: "postgres.overhead", What: "time, inbox ÷ the same SQL hand-written with pgx, one message per transaction", Bound: 1.1, Most: true, Unit: "×"},
-				longer(func(x *postgresBench) way { return x.byHandSingly(20) }, func(x *postgresBench) way { return x.singles(20) })},
+				longer(func(x *postgresBench) workload { return x.byHandSingly(20) }, func(x *postgresBench) workload { return x.oneAtATime(20) })},
 			{Promise{Name: "postgres.overhead-pipelined", What: "time, inbox ÷ the same SQL hand-written with pgx, pipelined batches of 100", Bound: 1.1, Most: true, Unit: "×"},
-				longer(func(x *postgresBench) way { return x.byHandPipelined(100, 3) }, func(x *postgresBench) way { return x.pipelined(100, 3, false) })},
+				longer(func(x *postgresBench) workload { return x.byHandPipelined(100, 3) }, func(x *postgresBench) workload { return x.pipelinedBatches(100, 3, false) })},
 			{Promise{Name: "postgres.bad", What: "throughput of pipelined batches of 100, with 1 % of effects failing ÷ with none", Bound: 0.6, Unit: "×"},
-				beside(5, func(x *postgresBench) way { return x.pipelined(100, 4, false) }, func(x *postgresBench) way { return x.pipelined(100, 4, true) })},
+				beside(5, func(x *postgresBench) workload { return x.pipelinedBatches(100, 4, false) }, func(x *postgresBench) workload { return x.pipelinedBatches(100, 4, true) })},
 		}}
 }
 
@@ -63,7 +63,7 @@ func latencyGroup(o *Options) group {
 		[]measurement[*postgresBench]{
 			{Promise{Name: "postgres.far", What: fmt.Sprintf("inbox throughput, pipelined batches of 100 ÷ one message per transaction, with %v added to each round trip", roundTrip), Bound: 60, Unit: "×"},
 				func(ctx context.Context, x *postgresBench) (sample, error) {
-					return pairs(ctx, o.Pairs, 1, x.singles(10), x.pipelined(100, 6, false))
+					return measurePairs(ctx, o.Pairs, 1, x.oneAtATime(10), x.pipelinedBatches(100, 6, false))
 				}},
 		}}
 }
@@ -180,8 +180,8 @@ func (x *postgresBench) prepare(ctx context.Context) (err error) {
 		fmt.Sprintf("INSERT INTO account (id) SELECT generate_series(0, %d)", accounts-1), "VACUUM ANALYZE account", "CHECKPOINT")
 }
 
-// ids returns n new message IDs.
-func (x *postgresBench) ids(n int) []int {
+// newIDs returns n new message IDs.
+func (x *postgresBench) newIDs(n int) []int {
 	ids := make([]int, n)
 	for i := range ids {
 		x.next++
@@ -190,21 +190,21 @@ func (x *postgresBench) ids(n int) []int {
 	return ids
 }
 
-func key(id int) dedup.Key { return dedup.Key{ID: "order-" + strconv.Itoa(id) + ":paid:v1"} }
+func dedupKey(id int) dedup.Key { return dedup.Key{ID: "order-" + strconv.Itoa(id) + ":paid:v1"} }
 
-// account returns the account that a message updates. It spreads message IDs
+// accountFor returns the account that a message updates. It spreads message IDs
 // evenly over the accounts.
-func account(id int) int { return id * 7919 % accounts }
+func accountFor(id int) int { return id * 7919 % accounts }
 
 // update is the effect of every message.
 const update = "UPDATE account SET balance = balance + 1 WHERE id = $1"
 
-func effect(ctx context.Context, tx pgx.Tx, id int) error {
-	_, err := tx.Exec(ctx, update, account(id))
+func applyEffect(ctx context.Context, tx pgx.Tx, id int) error {
+	_, err := tx.Exec(ctx, update, accountFor(id))
 	return err
 }
 
-func queue(b *pgx.Batch, id int) { b.Queue(update, account(id)) }
+func queueEffect(b *pgx.Batch, id int) { b.Queue(update, accountFor(id)) }
 
 // checkApplied returns an error unless every result is Applied.
 func checkApplied(results []dedup.Result, err error) error {
@@ -219,11 +219,11 @@ func checkApplied(results []dedup.Result, err error) error {
 	return nil
 }
 
-// singles handles n messages, each in its own transaction.
-func (x *postgresBench) singles(n int) way {
-	return way{n, func(ctx context.Context) error {
-		for _, id := range x.ids(n) {
-			outcome, err := x.in.Once(ctx, key(id), func(ctx context.Context, tx pgx.Tx) error { return effect(ctx, tx, id) })
+// oneAtATime handles n messages, each in its own transaction.
+func (x *postgresBench) oneAtATime(n int) workload {
+	return workload{n, func(ctx context.Context) error {
+		for _, id := range x.newIDs(n) {
+			outcome, err := x.in.Once(ctx, dedupKey(id), func(ctx context.Context, tx pgx.Tx) error { return applyEffect(ctx, tx, id) })
 			if err := checkApplied([]dedup.Result{{Outcome: outcome}}, err); err != nil {
 				return err
 			}
@@ -232,10 +232,10 @@ func (x *postgresBench) singles(n int) way {
 	}}
 }
 
-func (x *postgresBench) sequential(size, times int) way {
-	return way{size * times, func(ctx context.Context) error {
+func (x *postgresBench) sequentialBatches(size, times int) workload {
+	return workload{size * times, func(ctx context.Context) error {
 		for range times {
-			if err := checkApplied(dedup.OnceBatch(ctx, x.in, x.ids(size), key, effect)); err != nil {
+			if err := checkApplied(dedup.OnceBatch(ctx, x.in, x.newIDs(size), dedupKey, applyEffect)); err != nil {
 				return err
 			}
 		}
@@ -243,19 +243,19 @@ func (x *postgresBench) sequential(size, times int) way {
 	}}
 }
 
-// pipelined handles batches whose effects are sent in one pipeline. If withBad is true, a
+// pipelinedBatches handles batches whose effects are sent in one pipeline. If withBad is true, a
 // pseudo-random 1% of the effects fail with a division by zero.
-func (x *postgresBench) pipelined(size, times int, withBad bool) way {
+func (x *postgresBench) pipelinedBatches(size, times int, withBad bool) workload {
 	bad := func(id int) bool { return withBad && uint64(id)*0x9E3779B97F4A7C15>>32%100 == 0 }
-	return way{size * times, func(ctx context.Context) error {
+	return workload{size * times, func(ctx context.Context) error {
 		for range times {
-			ids := x.ids(size)
-			results, err := postgres.OncePipelined(ctx, x.in, ids, key, func(b *pgx.Batch, id int) {
+			ids := x.newIDs(size)
+			results, err := postgres.OncePipelined(ctx, x.in, ids, dedupKey, func(b *pgx.Batch, id int) {
 				if bad(id) {
-					b.Queue(update+" AND 1/($1 - id) > 0", account(id))
+					b.Queue(update+" AND 1/($1 - id) > 0", accountFor(id))
 					return
 				}
-				queue(b, id)
+				queueEffect(b, id)
 			})
 			if !withBad {
 				if err := checkApplied(results, err); err != nil {
@@ -273,16 +273,16 @@ func (x *postgresBench) pipelined(size, times int, withBad bool) way {
 	}}
 }
 
-func (x *postgresBench) position(size, times int) way {
+func (x *postgresBench) positionBatches(size, times int) workload {
 	at := dedup.Partition{Topic: "orders", Name: "0"}
-	return way{size * times, func(ctx context.Context) error {
+	return workload{size * times, func(ctx context.Context) error {
 		for range times {
 			offsets := make([]int64, size)
 			for i := range offsets {
 				offsets[i] = x.last + 1 + int64(i)
 			}
 			last, err := postgres.AppliedFromPipelined(ctx, x.pos, at, x.last, offsets, func(o int64) int64 { return o },
-				func(b *pgx.Batch, o int64) { queue(b, int(o)) })
+				func(b *pgx.Batch, o int64) { queueEffect(b, int(o)) })
 			if err != nil {
 				return err
 			}

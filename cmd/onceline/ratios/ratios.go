@@ -195,7 +195,7 @@ func (m *measurement[B]) measureOnce(ctx context.Context, o *Options, b B) Resul
 	default:
 		r.N, r.Detail = len(s.values), s.detail
 		r.Median, r.Low, r.High = paired.Interval(s.values)
-		r.Kept = r.kept(o.Quick)
+		r.Kept = r.meetsPromise(o.Quick)
 	}
 	return r
 }
@@ -224,21 +224,21 @@ func groups(o *Options) []group {
 	return []group{postgresGroup(o), latencyGroup(o), fullGroup(o), sqliteGroup(o), redisGroup(o)}
 }
 
-// way is one method of handling messages, to be compared with another. Each call
+// workload is one method of handling messages, to be compared with another. Each call
 // of run handles as many messages as the field messages specifies.
-type way struct {
+type workload struct {
 	messages int
 	run      func(ctx context.Context) error
 }
 
-// pairs measures n pairs of runs after one warm-up pair, alternating whether
+// measurePairs measures n pairs of runs after one warm-up pair, alternating whether
 // base or ours goes first. For each pair it returns the throughput of ours
 // divided by that of base.
 //
 // Each run is split into parts, which also alternate. A burst of other load on
 // the machine then affects both methods equally, which matters if their speeds
 // are close.
-func pairs(ctx context.Context, n, parts int, base, ours way) (sample, error) {
+func measurePairs(ctx context.Context, n, parts int, base, ours workload) (sample, error) {
 	var s sample
 	var total [2]time.Duration
 	for i := -1; i < n; i++ {
@@ -248,7 +248,7 @@ func pairs(ctx context.Context, n, parts int, base, ours way) (sample, error) {
 			if (i+turn/2)%2 != 0 {
 				which = 1 - which
 			}
-			w := [2]way{base, ours}[which]
+			w := [2]workload{base, ours}[which]
 			began := time.Now()
 			if err := w.run(ctx); err != nil {
 				return s, err
@@ -267,10 +267,10 @@ func pairs(ctx context.Context, n, parts int, base, ours way) (sample, error) {
 
 func secondsPerMessage(d time.Duration, messages int) float64 { return d.Seconds() / float64(messages) }
 
-// kept reports whether the median meets the promise. If gate is true, as in a
+// meetsPromise reports whether the median meets the promise. If gate is true, as in a
 // quick run, it returns false only if the whole confidence interval misses the
 // promise. The adapters' speed checks on real servers use the same rule.
-func (r Result) kept(gate bool) bool {
+func (r Result) meetsPromise(gate bool) bool {
 	if gate && !r.Exact && r.N >= paired.Pairs { // fewer pairs give no useful interval
 		return r.Met(r.Low, true) || r.Met(r.High, true)
 	}

@@ -35,25 +35,25 @@ func TestMet(t *testing.T) {
 func TestPairs(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		var order strings.Builder
-		takes := func(name string, messages int, first, d time.Duration) way {
-			return way{messages, func(context.Context) error {
+		takes := func(name string, messages int, first, d time.Duration) workload {
+			return workload{messages, func(context.Context) error {
 				order.WriteString(name)
 				time.Sleep(max(first, d))
 				first = 0
 				return nil
 			}}
 		}
-		s, err := pairs(t.Context(), 4, 1, takes("b", 1, time.Hour, 10*time.Millisecond), takes("o", 20, time.Minute, 40*time.Millisecond))
+		s, err := measurePairs(t.Context(), 4, 1, takes("b", 1, time.Hour, 10*time.Millisecond), takes("o", 20, time.Minute, 40*time.Millisecond))
 		if err != nil || !slices.Equal(s.values, []float64{5, 5, 5, 5}) || s.detail != "100 and 500 messages/s" || order.String() != "ob"+"boob"+"boob" {
 			t.Errorf("%v, %v, %s", s, err, order.String())
 		}
 		order.Reset()
-		s, err = pairs(t.Context(), 2, 3, takes("b", 1, 0, 10*time.Millisecond), takes("o", 1, 0, 10*time.Millisecond))
+		s, err = measurePairs(t.Context(), 2, 3, takes("b", 1, 0, 10*time.Millisecond), takes("o", 1, 0, 10*time.Millisecond))
 		if err != nil || !slices.Equal(s.values, []float64{1, 1}) || order.String() != "obboob"+"boobbo"+"obboob" {
 			t.Errorf("in parts: %v, %v, %s", s, err, order.String())
 		}
 		fails := errors.New("fails")
-		if _, err := pairs(t.Context(), 1, 1, way{1, func(context.Context) error { return fails }}, way{1, func(context.Context) error { return nil }}); !errors.Is(err, fails) {
+		if _, err := measurePairs(t.Context(), 1, 1, workload{1, func(context.Context) error { return fails }}, workload{1, func(context.Context) error { return nil }}); !errors.Is(err, fails) {
 			t.Error(err)
 		}
 	})
@@ -152,8 +152,8 @@ func TestPromises(t *testing.T) {
 func TestGateGoesByTheInterval(t *testing.T) {
 	for high, want := range map[float64]bool{13.4: false, 13.6: true, 16: true} {
 		r := Result{Promise: Promise{Bound: 15}, N: 20, Low: 12, Median: 13, High: high}
-		if r.kept(true) != want || r.kept(false) {
-			t.Errorf("up to %v: gate %v, promise %v", high, r.kept(true), r.kept(false))
+		if r.meetsPromise(true) != want || r.meetsPromise(false) {
+			t.Errorf("up to %v: gate %v, promise %v", high, r.meetsPromise(true), r.meetsPromise(false))
 		}
 	}
 }

@@ -19,7 +19,7 @@ func redisGroup(o *Options) group {
 			if err := x.client.Do(ctx, x.client.B().ConfigSet().ParameterValue().ParameterValue("appendfsync", fsync).Build()).Error(); err != nil {
 				return sample{}, err
 			}
-			return pairs(ctx, o.Pairs, 1, x.singles(200), x.batches(100, times))
+			return measurePairs(ctx, o.Pairs, 1, x.oneAtATime(200), x.batches(100, times))
 		}
 	}
 	return &groupOf[*redisBench]{"Redis", func(ctx context.Context, o *Options) (*redisBench, error) { return newRedisBench(ctx) },
@@ -80,18 +80,18 @@ func (x *redisBench) close() error {
 	return x.server.Close(context.Background())
 }
 
-func (x *redisBench) keys(n int) []dedup.Key {
+func (x *redisBench) newKeys(n int) []dedup.Key {
 	keys := make([]dedup.Key, n)
 	for i := range keys {
 		x.next++
-		keys[i] = key(x.next)
+		keys[i] = dedupKey(x.next)
 	}
 	return keys
 }
 
-func (x *redisBench) singles(n int) way {
-	return way{n, func(ctx context.Context) error {
-		for _, k := range x.keys(n) {
+func (x *redisBench) oneAtATime(n int) workload {
+	return workload{n, func(ctx context.Context) error {
+		for _, k := range x.newKeys(n) {
 			outcome, _, err := x.l.Once(ctx, k, func(context.Context, int64) ([]byte, error) { return nil, nil })
 			if outcome != dedup.Applied {
 				return fmt.Errorf("unexpected outcome %v of a message: %w", outcome, err)
@@ -101,10 +101,10 @@ func (x *redisBench) singles(n int) way {
 	}}
 }
 
-func (x *redisBench) batches(size, times int) way {
-	return way{size * times, func(ctx context.Context) error {
+func (x *redisBench) batches(size, times int) workload {
+	return workload{size * times, func(ctx context.Context) error {
 		for range times {
-			for _, r := range x.l.OnceBatch(ctx, x.keys(size), func(context.Context, int, int64) ([]byte, error) { return nil, nil }) {
+			for _, r := range x.l.OnceBatch(ctx, x.newKeys(size), func(context.Context, int, int64) ([]byte, error) { return nil, nil }) {
 				if r.Outcome != dedup.Applied {
 					return fmt.Errorf("unexpected outcome %v of a message: %w", r.Outcome, r.Err)
 				}

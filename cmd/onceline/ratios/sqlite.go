@@ -17,7 +17,7 @@ func sqliteGroup(o *Options) group {
 		[]measurement[*sqliteBench]{
 			{Promise{Name: "sqlite.batch", What: "inbox throughput, batches of 100 ÷ one message per transaction", Bound: 6, Unit: "×"},
 				func(ctx context.Context, x *sqliteBench) (sample, error) {
-					return pairs(ctx, o.Pairs, 1, x.singles(100), x.batches(100, 5))
+					return measurePairs(ctx, o.Pairs, 1, x.oneAtATime(100), x.batches(100, 5))
 				}},
 		}}
 }
@@ -52,7 +52,7 @@ func newSQLiteBench(ctx context.Context) (x *sqliteBench, err error) {
 
 func (x *sqliteBench) close() error { return errors.Join(x.s.Close(), os.RemoveAll(x.dir)) }
 
-func (x *sqliteBench) ids(n int) []int {
+func (x *sqliteBench) newIDs(n int) []int {
 	ids := make([]int, n)
 	for i := range ids {
 		x.next++
@@ -62,14 +62,14 @@ func (x *sqliteBench) ids(n int) []int {
 }
 
 func (x *sqliteBench) effect(ctx context.Context, tx *sql.Tx, id int) error {
-	_, err := tx.ExecContext(ctx, "UPDATE account SET balance = balance + 1 WHERE id = ?", account(id))
+	_, err := tx.ExecContext(ctx, "UPDATE account SET balance = balance + 1 WHERE id = ?", accountFor(id))
 	return err
 }
 
-func (x *sqliteBench) singles(n int) way {
-	return way{n, func(ctx context.Context) error {
-		for _, id := range x.ids(n) {
-			outcome, err := x.in.Once(ctx, key(id), func(ctx context.Context, tx *sql.Tx) error { return x.effect(ctx, tx, id) })
+func (x *sqliteBench) oneAtATime(n int) workload {
+	return workload{n, func(ctx context.Context) error {
+		for _, id := range x.newIDs(n) {
+			outcome, err := x.in.Once(ctx, dedupKey(id), func(ctx context.Context, tx *sql.Tx) error { return x.effect(ctx, tx, id) })
 			if err := checkApplied([]dedup.Result{{Outcome: outcome}}, err); err != nil {
 				return err
 			}
@@ -78,10 +78,10 @@ func (x *sqliteBench) singles(n int) way {
 	}}
 }
 
-func (x *sqliteBench) batches(size, times int) way {
-	return way{size * times, func(ctx context.Context) error {
+func (x *sqliteBench) batches(size, times int) workload {
+	return workload{size * times, func(ctx context.Context) error {
 		for range times {
-			if err := checkApplied(dedup.OnceBatch(ctx, x.in, x.ids(size), key, x.effect)); err != nil {
+			if err := checkApplied(dedup.OnceBatch(ctx, x.in, x.newIDs(size), dedupKey, x.effect)); err != nil {
 				return err
 			}
 		}

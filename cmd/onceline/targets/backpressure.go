@@ -61,14 +61,14 @@ var noBound = map[string]string{
 // fullSubscription is the type of conformance.Instance.FullSubscription.
 type fullSubscription = func(context.Context, broker.Conn, broker.Entity) (string, error)
 
-// subscriberWithoutRoom returns the implementation of Instance.FullSubscription
+// fullSubscriptionHook returns the implementation of Instance.FullSubscription
 // for a broker. That function creates a subscription that fills up and then
 // refuses messages, or returns broker.ErrUnsupported if the broker has no such
-// subscriptions. For an unknown broker, subscriberWithoutRoom returns nil.
-func subscriberWithoutRoom(product string, i *conformance.Instance) fullSubscription {
+// subscriptions. For an unknown broker, fullSubscriptionHook returns nil.
+func fullSubscriptionHook(product string, i *conformance.Instance) fullSubscription {
 	if product == "rabbitmq" {
 		return func(ctx context.Context, c broker.Conn, e broker.Entity) (string, error) {
-			return queueWithoutRoom(parameter(i.URL, "queue"), c, e)
+			return bindFullQueue(queryParameter(i.URL, "queue"), c, e)
 		}
 	}
 	why, known := noBound[product]
@@ -80,17 +80,17 @@ func subscriberWithoutRoom(product string, i *conformance.Instance) fullSubscrip
 	}
 }
 
-// queueWithoutRoom binds a queue of the given kind to the topic's exchange. The
+// bindFullQueue binds a queue of the given kind to the topic's exchange. The
 // queue holds one message and refuses further ones. A quorum queue may accept a
 // few more before it starts to refuse them (RMQ-F-27).
-func queueWithoutRoom(kind string, c broker.Conn, e broker.Entity) (name string, err error) {
+func bindFullQueue(kind string, c broker.Conn, e broker.Entity) (name string, err error) {
 	switch kind {
 	case "stream":
 		return "", broker.Errorf(broker.ErrUnsupported, nil, "subscribe to %s: the readers of a stream share its log", e.Topic)
 	case "":
 		kind = "quorum" // the adapter's default
 	}
-	conn, err := client[*amqp091.Connection](c)
+	conn, err := sdkClient[*amqp091.Connection](c)
 	if err != nil {
 		return "", err
 	}

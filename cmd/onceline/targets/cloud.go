@@ -44,7 +44,7 @@ const (
 // names, because a cloud service's name may resolve to a private address.
 func Public(raw string) bool {
 	for _, host := range strings.Split(hostsOf(raw), ",") {
-		if !private(host) {
+		if !isPrivateHost(host) {
 			return true
 		}
 	}
@@ -65,7 +65,7 @@ func hostsOf(raw string) string {
 	switch scheme {
 	case "sqs":
 		queues := hostFromEnvironment("AWS_ENDPOINT_URL_SQS", "AWS_ENDPOINT_URL")
-		if topics := hostFromEnvironment("AWS_ENDPOINT_URL_SNS", "AWS_ENDPOINT_URL"); parameter(raw, "fanout") != "" && topics != "" && topics != queues {
+		if topics := hostFromEnvironment("AWS_ENDPOINT_URL_SNS", "AWS_ENDPOINT_URL"); queryParameter(raw, "fanout") != "" && topics != "" && topics != queues {
 			return queues + "," + topics
 		}
 		return queues
@@ -90,14 +90,14 @@ func hostFromEnvironment(variables ...string) string {
 	return ""
 }
 
-// private reports whether a host, with or without a port, is on this machine or a private
+// isPrivateHost reports whether a host, with or without a port, is on this machine or a private
 // network.
-func private(host string) bool {
+func isPrivateHost(host string) bool {
 	if at, err := netip.ParseAddrPort(host); err == nil {
-		return privateAddress(at.Addr())
+		return isPrivateAddress(at.Addr())
 	}
 	if at, err := netip.ParseAddr(strings.Trim(host, "[]")); err == nil {
-		return privateAddress(at)
+		return isPrivateAddress(at)
 	}
 	if name, port, ok := strings.Cut(host, ":"); ok && !strings.Contains(port, ":") {
 		host = name
@@ -117,7 +117,7 @@ func private(host string) bool {
 	return false
 }
 
-func privateAddress(a netip.Addr) bool {
+func isPrivateAddress(a netip.Addr) bool {
 	a = a.Unmap()
 	return a.IsLoopback() || a.IsPrivate() || a.IsLinkLocalUnicast()
 }
@@ -137,7 +137,7 @@ func privateAddress(a netip.Addr) bool {
 // say is called with a line for the prefix and for each result of the cleanup.
 // It must not block.
 func Cloud(raw string, say func(line string)) (conformance.Target, error) {
-	raw = canonical(raw)
+	raw = canonicalURL(raw)
 	scheme, _, ok := strings.Cut(raw, "://")
 	if !ok {
 		return conformance.Target{}, fmt.Errorf("target: %w: not a URL; want SCHEME://HOST", broker.ErrInvalid)
@@ -171,14 +171,14 @@ func Cloud(raw string, say func(line string)) (conformance.Target, error) {
 	// The probe of the dedup window republishes IDs for up to twice the window.
 	t.ProbeWithin = max(5*time.Minute, 2*t.Window+2*time.Minute)
 	t.Start = func(ctx context.Context) (*conformance.Instance, error) {
-		run := &cloudRun{raw: raw, prefix: cloudFamily + newRun() + "-", entity: r.entity, say: say}
+		run := &cloudRun{raw: raw, prefix: cloudFamily + newRunID() + "-", entity: r.entity, say: say}
 		return run.start(ctx, t.Broker)
 	}
 	return t, nil
 }
 
-// newRun returns a random ID for a run.
-func newRun() string {
+// newRunID returns a random ID for a run.
+func newRunID() string {
 	var b [4]byte
 	_, _ = rand.Read(b[:]) // never fails
 	return hex.EncodeToString(b[:])
@@ -208,25 +208,25 @@ func (r *cloudRun) start(ctx context.Context, product string) (*conformance.Inst
 			return nil, errors.Join(fmt.Errorf("can't list the entities named %s…, so the run could not clean up after itself: %w", r.prefix, err), c.Close(ctx))
 		}
 	}
-	versions, model := identify(ctx, product, r.raw, c)
+	versions, model := queryVersions(ctx, product, r.raw, c)
 	if err := c.Close(ctx); err != nil {
 		return nil, err
 	}
 	r.say("this run's entities are named " + r.prefix + "…; delete them by hand if the program is killed")
 	i := &conformance.Instance{
 		Open: func(ctx context.Context) (broker.Conn, error) { return broker.Open(ctx, r.raw) },
-		URL:  r.raw, Versions: versions, Model: model, Entity: r.name, Close: r.sweep,
+		URL:  r.raw, Versions: versions, Model: model, Entity: r.assignEntity, Close: r.sweep,
 	}
-	i.FullSubscription = subscriberWithoutRoom(product, i)
+	i.FullSubscription = fullSubscriptionHook(product, i)
 	if product == "nats" {
 		i = natsInstance(i)
 	}
 	return i, nil
 }
 
-// name returns the entity for a probe, with the run's prefix. It records the
+// assignEntity returns the entity for a probe, with the run's prefix. It records the
 // entity for the cleanup.
-func (r *cloudRun) name(name string) broker.Entity {
+func (r *cloudRun) assignEntity(name string) broker.Entity {
 	name = r.prefix + name
 	e := broker.Entity{Topic: name, Subscription: name + "/" + name}
 	if r.entity != nil {
@@ -247,7 +247,7 @@ var cloudRequests = map[string]int{"sqs": 8000, "pubsub": 8000, "servicebus": 18
 // URL. It doubles the entry of cloudRequests for SNS, where each Ensure and
 // Delete takes many more requests.
 func requestBound(product, raw string) int {
-	if parameter(raw, "fanout") != "" {
+	if queryParameter(raw, "fanout") != "" {
 		return 2 * cloudRequests[product]
 	}
 	return cloudRequests[product]
@@ -261,7 +261,7 @@ func Bill(raw string) string {
 	if err != nil {
 		return err.Error()
 	}
-	scheme, _, _ := strings.Cut(canonical(raw), "://")
+	scheme, _, _ := strings.Cut(canonicalURL(raw), "://")
 	host := hostsOf(raw)
 	if host == "" {
 		host = "the vendor's service"
@@ -274,7 +274,7 @@ func Bill(raw string) string {
 	case "rabbitmq":
 		things = fmt.Sprintf("%d queues with their exchanges and bindings", probes)
 	}
-	if parameter(raw, "fanout") != "" {
+	if queryParameter(raw, "fanout") != "" {
 		things += " and as many topics"
 	}
 	requests := "It would send an unknown number of requests"

@@ -53,7 +53,7 @@ func TestDocumentedPolicyOfSNS(t *testing.T) {
 	const query = "?fanout=sns"
 	requests := new(counter)
 	policy := documentedPolicy(t, query, "sqs:PurgeQueue") // a cloud's target doesn't purge
-	target := clocked(snsFIFOTarget(), func(ctx context.Context) (*localstack.Model, error) {
+	target := withManualClock(snsFIFOTarget(), func(ctx context.Context) (*localstack.Model, error) {
 		m, err := localstack.StartSQS(ctx, sqs.EnforceQueuePolicies(), policy)
 		if err == nil {
 			m.Trace(requests.line)

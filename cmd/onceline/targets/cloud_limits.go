@@ -29,15 +29,15 @@ var dataOperations = []localstack.Op{localstack.Publish, localstack.Receive, loc
 func addCloudLimits(i *conformance.Instance, e *localstack.Model, query string) {
 	switch e.Name() {
 	case localstack.SQSName:
-		i.Throttle, i.Expiring = throttler(e, dataOperations...), expiringSQS(query)
+		i.Throttle, i.Expiring = throttleHook(e, dataOperations...), expiringSQS(query)
 	case localstack.PubSubName:
-		i.Throttle, i.Expiring = throttler(e, dataOperations...), expiringPubSub(query)
+		i.Throttle, i.Expiring = throttleHook(e, dataOperations...), expiringPubSub(query)
 	case localstack.ServiceBusName: // it delays deliveries, and settles cost no credit (SB-F-600)
-		i.Throttle, i.Expiring = throttler(e, localstack.Publish), expiringServiceBus(query)
+		i.Throttle, i.Expiring = throttleHook(e, localstack.Publish), expiringServiceBus(query)
 	}
 }
 
-func throttler(e *localstack.Model, ops ...localstack.Op) func(int) (func() int, error) {
+func throttleHook(e *localstack.Model, ops ...localstack.Op) func(int) (func() int, error) {
 	return func(n int) (func() int, error) {
 		return refuseNext(e, localstack.Fault{Reason: fault.Throttled, Times: n}, ops...)
 	}
@@ -61,13 +61,13 @@ func refuseNext(e *localstack.Model, f localstack.Fault, ops ...localstack.Op) (
 	}, err
 }
 
-// expirer is the type of conformance.Instance.Expiring.
-type expirer = func(context.Context) (*conformance.Instance, func() error, error)
+// expiringHook is the type of conformance.Instance.Expiring.
+type expiringHook = func(context.Context) (*conformance.Instance, func() error, error)
 
 // expiringSQS returns the implementation of Instance.Expiring for SQS. The
 // client uses the temporary credentials of an assumed role. To expire them, the
 // emulator's clock is advanced, so the client still considers them valid.
-func expiringSQS(query string) expirer {
+func expiringSQS(query string) expiringHook {
 	return func(ctx context.Context) (*conformance.Instance, func() error, error) {
 		e, err := startSNS(ctx)
 		if err != nil {
@@ -92,27 +92,27 @@ func expiringSQS(query string) expirer {
 // expiringPubSub returns the implementation of Instance.Expiring for Pub/Sub. It
 // simulates an expiry by refusing a few requests as unauthenticated, because
 // Google's clients send no token to an emulator.
-func expiringPubSub(query string) expirer {
+func expiringPubSub(query string) expiringHook {
 	return func(ctx context.Context) (*conformance.Instance, func() error, error) {
 		e, err := localstack.StartPubSub(ctx)
 		if err != nil {
 			return nil, nil, err
 		}
-		return network(e, query), func() error {
+		return loopbackInstance(e, query), func() error {
 			_, err := refuseNext(e, localstack.Fault{Code: int(codes.Unauthenticated), Times: 2}, dataOperations...)
 			return err
 		}, nil
 	}
 }
 
-func expiringServiceBus(query string) expirer {
+func expiringServiceBus(query string) expiringHook {
 	return func(ctx context.Context) (*conformance.Instance, func() error, error) {
 		var server *servicebus.Server
 		e, err := localstack.StartServiceBus(ctx, servicebus.SharedAccessKey(knownName, knownSecret), func(s *servicebus.Server) { server = s })
 		if err != nil {
 			return nil, nil, err
 		}
-		i := opens("servicebus://" + knownName + ":" + knownSecret + "@" + e.Address() + query)
+		i := instanceForURL("servicebus://" + knownName + ":" + knownSecret + "@" + e.Address() + query)
 		i.Close = e.Close
 		return i, func() error { server.ExpireTokens(); return nil }, nil
 	}

@@ -27,7 +27,7 @@ type rights struct {
 // the others do.
 var cloudRights = []rights{
 	{"Amazon SQS", func(start starter) conformance.Target {
-		return clocked(sqsFIFOTarget(), start, "", openSQS, oneName(".fifo"))
+		return withManualClock(sqsFIFOTarget(), start, "", openSQS, oneName(".fifo"))
 	}, startModel(localstack.StartSQS), sqsRight, saidByAWS},
 }
 

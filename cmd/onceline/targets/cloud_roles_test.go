@@ -52,8 +52,8 @@ func roleRuns(t *testing.T) []roleRun {
 		return localstack.StartServiceBus(ctx, servicebus.Authorize(azure.allows))
 	}
 	return []roleRun{
-		{clocked(pubsubExactlyOnceTarget(), startPubSub, "?exactly-once=true", openPubSub(true), oneName("")), startPubSub, google},
-		{clocked(serviceBusSessionsTarget(), startServiceBus, "?sessions=true", openServiceBus, oneName("")), startServiceBus, azure},
+		{withManualClock(pubsubExactlyOnceTarget(), startPubSub, "?exactly-once=true", openPubSub(true), oneName("")), startPubSub, google},
+		{withManualClock(serviceBusSessionsTarget(), startServiceBus, "?sessions=true", openServiceBus, oneName("")), startServiceBus, azure},
 	}
 }
 

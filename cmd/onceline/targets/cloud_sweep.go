@@ -114,17 +114,17 @@ func inParallel(n int, do func(i int) error, done func(i int, err error)) {
 // errGone is returned by a sweeper's delete if the entity no longer exists.
 var errGone = errors.New("the entity no longer exists")
 
-// thing is a queue, topic or subscription in a cloud service's listing.
-type thing struct{ kind, name string }
+// cloudEntity is a queue, topic or subscription in a cloud service's listing.
+type cloudEntity struct{ kind, name string }
 
 // sweeper lists and deletes entities through the vendor's API, because broker.Conn can't
 // list them.
 type sweeper interface {
 	// list returns the entities whose names have the prefix, in an order in which they can
 	// be deleted.
-	list(ctx context.Context, prefix string) ([]thing, error)
+	list(ctx context.Context, prefix string) ([]cloudEntity, error)
 	// delete removes an entity that list returned.
-	delete(ctx context.Context, t thing) error
+	delete(ctx context.Context, t cloudEntity) error
 }
 
 // sweeperOf returns the sweeper for c's broker, or nil if it has none.
@@ -150,7 +150,7 @@ func sweeperOf(c broker.Conn) sweeper {
 
 type sqsSweeper struct{ client *sqs.Client }
 
-func (s sqsSweeper) list(ctx context.Context, prefix string) (ts []thing, err error) {
+func (s sqsSweeper) list(ctx context.Context, prefix string) (ts []cloudEntity, err error) {
 	pages := sqs.NewListQueuesPaginator(s.client, &sqs.ListQueuesInput{QueueNamePrefix: &prefix, MaxResults: aws.Int32(1000)})
 	for pages.HasMorePages() {
 		page, err := pages.NextPage(ctx)
@@ -160,14 +160,14 @@ func (s sqsSweeper) list(ctx context.Context, prefix string) (ts []thing, err er
 		for _, url := range page.QueueUrls {
 			// Check the prefix again, so that no other queue is ever deleted.
 			if strings.HasPrefix(url[strings.LastIndexByte(url, '/')+1:], prefix) {
-				ts = append(ts, thing{"queue", url})
+				ts = append(ts, cloudEntity{"queue", url})
 			}
 		}
 	}
 	return ts, nil
 }
 
-func (s sqsSweeper) delete(ctx context.Context, t thing) error {
+func (s sqsSweeper) delete(ctx context.Context, t cloudEntity) error {
 	_, err := s.client.DeleteQueue(ctx, &sqs.DeleteQueueInput{QueueUrl: &t.name})
 	if gone := (*types.QueueDoesNotExist)(nil); errors.As(err, &gone) {
 		return errGone // a deleted queue is listed for up to a minute
@@ -182,7 +182,7 @@ type snsSweeper struct {
 	client *sns.Client
 }
 
-func (s snsSweeper) list(ctx context.Context, prefix string) (ts []thing, err error) {
+func (s snsSweeper) list(ctx context.Context, prefix string) (ts []cloudEntity, err error) {
 	for pages := sns.NewListTopicsPaginator(s.client, &sns.ListTopicsInput{}); pages.HasMorePages(); {
 		page, err := pages.NextPage(ctx)
 		if err != nil {
@@ -190,7 +190,7 @@ func (s snsSweeper) list(ctx context.Context, prefix string) (ts []thing, err er
 		}
 		for _, t := range page.Topics {
 			if arn := aws.ToString(t.TopicArn); strings.HasPrefix(arn[strings.LastIndexByte(arn, ':')+1:], prefix) {
-				ts = append(ts, thing{"topic", arn})
+				ts = append(ts, cloudEntity{"topic", arn})
 			}
 		}
 	}
@@ -198,7 +198,7 @@ func (s snsSweeper) list(ctx context.Context, prefix string) (ts []thing, err er
 	return append(ts, queues...), err
 }
 
-func (s snsSweeper) delete(ctx context.Context, t thing) error {
+func (s snsSweeper) delete(ctx context.Context, t cloudEntity) error {
 	if t.kind != "topic" {
 		return s.queues.delete(ctx, t)
 	}
@@ -208,7 +208,7 @@ func (s snsSweeper) delete(ctx context.Context, t thing) error {
 
 type pubsubSweeper struct{ client *pubsub.Client }
 
-func (s pubsubSweeper) list(ctx context.Context, prefix string) (ts []thing, err error) {
+func (s pubsubSweeper) list(ctx context.Context, prefix string) (ts []cloudEntity, err error) {
 	project := "projects/" + s.client.Project()
 	// List subscriptions first, because deleting a topic leaves its subscriptions behind.
 	subs := s.client.SubscriptionAdminClient.ListSubscriptions(ctx, &pb.ListSubscriptionsRequest{Project: project, PageSize: 1000})
@@ -221,7 +221,7 @@ func (s pubsubSweeper) list(ctx context.Context, prefix string) (ts []thing, err
 			return nil, err
 		}
 		if strings.HasPrefix(sub.Name, project+"/subscriptions/"+prefix) {
-			ts = append(ts, thing{"subscription", sub.Name})
+			ts = append(ts, cloudEntity{"subscription", sub.Name})
 		}
 	}
 	topics := s.client.TopicAdminClient.ListTopics(ctx, &pb.ListTopicsRequest{Project: project, PageSize: 1000})
@@ -234,12 +234,12 @@ func (s pubsubSweeper) list(ctx context.Context, prefix string) (ts []thing, err
 			return nil, err
 		}
 		if strings.HasPrefix(topic.Name, project+"/topics/"+prefix) {
-			ts = append(ts, thing{"topic", topic.Name})
+			ts = append(ts, cloudEntity{"topic", topic.Name})
 		}
 	}
 }
 
-func (s pubsubSweeper) delete(ctx context.Context, t thing) (err error) {
+func (s pubsubSweeper) delete(ctx context.Context, t cloudEntity) (err error) {
 	if t.kind == "topic" {
 		err = s.client.TopicAdminClient.DeleteTopic(ctx, &pb.DeleteTopicRequest{Topic: t.name})
 	} else {
@@ -253,7 +253,7 @@ func (s pubsubSweeper) delete(ctx context.Context, t thing) (err error) {
 
 type serviceBusSweeper struct{ client *admin.Client }
 
-func (s serviceBusSweeper) list(ctx context.Context, prefix string) (ts []thing, err error) {
+func (s serviceBusSweeper) list(ctx context.Context, prefix string) (ts []cloudEntity, err error) {
 	queues := s.client.NewListQueuesPager(nil)
 	for queues.More() {
 		page, err := queues.NextPage(ctx)
@@ -262,7 +262,7 @@ func (s serviceBusSweeper) list(ctx context.Context, prefix string) (ts []thing,
 		}
 		for _, q := range page.Queues {
 			if strings.HasPrefix(q.QueueName, prefix) {
-				ts = append(ts, thing{"queue", q.QueueName})
+				ts = append(ts, cloudEntity{"queue", q.QueueName})
 			}
 		}
 	}
@@ -274,14 +274,14 @@ func (s serviceBusSweeper) list(ctx context.Context, prefix string) (ts []thing,
 		}
 		for _, t := range page.Topics {
 			if strings.HasPrefix(t.TopicName, prefix) {
-				ts = append(ts, thing{"topic", t.TopicName})
+				ts = append(ts, cloudEntity{"topic", t.TopicName})
 			}
 		}
 	}
 	return ts, nil
 }
 
-func (s serviceBusSweeper) delete(ctx context.Context, t thing) (err error) {
+func (s serviceBusSweeper) delete(ctx context.Context, t cloudEntity) (err error) {
 	if t.kind == "topic" {
 		_, err = s.client.DeleteTopic(ctx, t.name, nil)
 	} else {

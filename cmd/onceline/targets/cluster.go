@@ -49,7 +49,7 @@ const clusterNodes = 3
 type disturbance struct {
 	nodes
 	// holders returns an entity's leader and in-sync replica count.
-	holders holders
+	holders replicaQuery
 	down    time.Duration // how long a killed node stays down
 	up      time.Duration // roughly how long a node takes to start
 	cut     time.Duration // how long a partition lasts; longer than the other nodes need to notice it
@@ -57,18 +57,18 @@ type disturbance struct {
 
 func (d disturbance) all() []conformance.Disturbance {
 	all := []conformance.Disturbance{
-		{Name: leaderKilled, Lasts: d.down + d.up, Strike: d.kill},
+		{Name: leaderKilled, Lasts: d.down + d.up, Strike: d.killLeader},
 		{Name: leaderCutOff, Lasts: d.cut + d.up/2, Strike: d.cutOff},
-		{Name: nodesRestarted, Lasts: clusterNodes * (d.up + time.Second), Strike: d.restart},
+		{Name: nodesRestarted, Lasts: clusterNodes * (d.up + time.Second), Strike: d.restartInTurn},
 	}
 	for i := range all {
-		all[i].Elect = d.elect
+		all[i].Elect = d.forceElection
 	}
 	return all
 }
 
-// elect restarts the leader's node, so that another node is elected.
-func (d disturbance) elect(ctx context.Context, e broker.Entity) error {
+// forceElection restarts the leader's node, so that another node is elected.
+func (d disturbance) forceElection(ctx context.Context, e broker.Entity) error {
 	r, err := d.inSync(ctx, e, clusterNodes)
 	if err != nil {
 		return err
@@ -83,7 +83,7 @@ func (d disturbance) elect(ctx context.Context, e broker.Entity) error {
 	return err
 }
 
-type teller = func(format string, args ...any)
+type stepLogger = func(format string, args ...any)
 
 // inSync waits until the entity has a leader and at least the given number of in-sync
 // replicas, and returns that state.
@@ -109,8 +109,8 @@ const (
 	syncPoll     = 100 * time.Millisecond
 )
 
-// kill sends SIGKILL to the leader's node, and later starts it again.
-func (d disturbance) kill(ctx context.Context, e broker.Entity, tell teller) error {
+// killLeader sends SIGKILL to the leader's node, and later starts it again.
+func (d disturbance) killLeader(ctx context.Context, e broker.Entity, tell stepLogger) error {
 	r, err := d.inSync(ctx, e, clusterNodes)
 	if err != nil {
 		return err
@@ -122,20 +122,20 @@ func (d disturbance) kill(ctx context.Context, e broker.Entity, tell teller) err
 	if !sleep.For(ctx, d.down) {
 		return context.Cause(ctx)
 	}
-	return d.start(ctx, e, r.Leader, tell)
+	return d.startAndSync(ctx, e, r.Leader, tell)
 }
 
-// start starts a node and waits until all replicas are in sync.
-func (d disturbance) start(ctx context.Context, e broker.Entity, n int, tell teller) error {
+// startAndSync starts a node and waits until all replicas are in sync.
+func (d disturbance) startAndSync(ctx context.Context, e broker.Entity, n int, tell stepLogger) error {
 	tell("starting node %d", n)
 	if err := d.StartNode(ctx, n); err != nil {
 		return fmt.Errorf("start node %d: %w", n, err)
 	}
 	tell("node %d is up", n)
-	return d.whole(ctx, e, tell)
+	return d.awaitAllInSync(ctx, e, tell)
 }
 
-func (d disturbance) whole(ctx context.Context, e broker.Entity, tell teller) error {
+func (d disturbance) awaitAllInSync(ctx context.Context, e broker.Entity, tell stepLogger) error {
 	r, err := d.inSync(ctx, e, clusterNodes)
 	if err == nil {
 		tell("node %d is the leader, and %d nodes are in sync", r.Leader, r.InSync)
@@ -145,7 +145,7 @@ func (d disturbance) whole(ctx context.Context, e broker.Entity, tell teller) er
 
 // cutOff partitions the leader's node from the other nodes. Clients can still
 // reach every node.
-func (d disturbance) cutOff(ctx context.Context, e broker.Entity, tell teller) error {
+func (d disturbance) cutOff(ctx context.Context, e broker.Entity, tell stepLogger) error {
 	r, err := d.inSync(ctx, e, clusterNodes)
 	if err != nil {
 		return err
@@ -162,12 +162,12 @@ func (d disturbance) cutOff(ctx context.Context, e broker.Entity, tell teller) e
 		return context.Cause(ctx)
 	}
 	tell("node %d was reconnected to the others", r.Leader)
-	return d.whole(ctx, e, tell)
+	return d.awaitAllInSync(ctx, e, tell)
 }
 
-// restart does a rolling restart, starting with the leader. It stops each node cleanly,
+// restartInTurn does a rolling restart, starting with the leader. It stops each node cleanly,
 // and only when all replicas are in sync.
-func (d disturbance) restart(ctx context.Context, e broker.Entity, tell teller) error {
+func (d disturbance) restartInTurn(ctx context.Context, e broker.Entity, tell stepLogger) error {
 	r, err := d.inSync(ctx, e, clusterNodes)
 	if err != nil {
 		return err
@@ -179,7 +179,7 @@ func (d disturbance) restart(ctx context.Context, e broker.Entity, tell teller) 
 			return fmt.Errorf("stop node %d: %w", n, err)
 		}
 		tell("node %d was stopped", n)
-		if err := d.start(ctx, e, n, tell); err != nil {
+		if err := d.startAndSync(ctx, e, n, tell); err != nil {
 			return err
 		}
 	}

@@ -79,10 +79,10 @@ func composeTarget(e compose.Endpoint) conformance.Target {
 		t.Patience = composePatience
 	}
 	t.Start = func(ctx context.Context) (*conformance.Instance, error) {
-		if err := reached(ctx, e.URL); err != nil {
+		if err := checkReachable(ctx, e.URL); err != nil {
 			return nil, fmt.Errorf("%w: %w; bring it up with: docker compose --profile %s up --wait", conformance.ErrAbsent, err, e.Service)
 		}
-		i, err := startElsewhere(ctx, t.Broker, e.URL)
+		i, err := connectExternal(ctx, t.Broker, e.URL)
 		if err != nil {
 			return nil, err
 		}
@@ -95,8 +95,8 @@ func composeTarget(e compose.Endpoint) conformance.Target {
 	return t
 }
 
-// reached checks that every host in a URL accepts a TCP connection.
-func reached(ctx context.Context, raw string) error {
+// checkReachable checks that every host in a URL accepts a TCP connection.
+func checkReachable(ctx context.Context, raw string) error {
 	ctx, cancel := context.WithTimeout(ctx, composeReached)
 	defer cancel()
 	for _, at := range strings.Split(hostsOf(raw), ",") {
@@ -109,27 +109,27 @@ func reached(ctx context.Context, raw string) error {
 	return nil
 }
 
-// startElsewhere connects to a broker that is already running. If the broker is
+// connectExternal connects to a broker that is already running. If the broker is
 // on this machine, the suite's connections go through fault proxies. With TLS or
 // an unsupported protocol, the proxies only forward bytes. They can then freeze
 // the network and cut connections, but can't inject faults into single requests.
-func startElsewhere(ctx context.Context, product, raw string) (*conformance.Instance, error) {
+func connectExternal(ctx context.Context, product, raw string) (*conformance.Instance, error) {
 	c, err := broker.Open(ctx, raw)
 	if err != nil {
 		return nil, err
 	}
-	versions, model := identify(ctx, product, raw, c)
+	versions, model := queryVersions(ctx, product, raw, c)
 	if err := c.Close(ctx); err != nil {
 		return nil, err
 	}
 	i := &conformance.Instance{URL: raw, Versions: versions, Model: model,
 		Open: func(ctx context.Context) (broker.Conn, error) { return broker.Open(ctx, raw) }}
-	i.FullSubscription = subscriberWithoutRoom(product, i)
-	if !frontable(raw) {
+	i.FullSubscription = fullSubscriptionHook(product, i)
+	if !canProxy(raw) {
 		return i, nil
 	}
-	i.Purge = purger(product, i) // local only: in a cloud, a purge takes a minute and needs its own permission
-	f, knows, err := frontOf(ctx, product, raw)
+	i.Purge = purgeHook(product, i) // local only: in a cloud, a purge takes a minute and needs its own permission
+	f, knows, err := startProxies(ctx, product, raw)
 	if errors.Is(err, servers.ErrNoFront) {
 		return i, nil // the claims that need faults are then not verifiable
 	}
@@ -139,9 +139,9 @@ func startElsewhere(ctx context.Context, product, raw string) (*conformance.Inst
 	behind := behindFront(raw, f.Address())
 	i.URL = behind
 	i.Open = func(ctx context.Context) (broker.Conn, error) { return broker.Open(ctx, behind) }
-	i.Network = func(n conformance.Network) error { carry(f, n); return nil }
+	i.Network = func(n conformance.Network) error { setNetworkConditions(f, n); return nil }
 	if knows {
-		i.Inject = func(what conformance.Fault) (conformance.Injection, error) { return inject(f, what) }
+		i.Inject = func(what conformance.Fault) (conformance.Injection, error) { return injectFault(f, what) }
 	} else {
 		i.Cut = func() (int, error) { return f.Disconnect(), nil }
 	}
@@ -149,20 +149,20 @@ func startElsewhere(ctx context.Context, product, raw string) (*conformance.Inst
 	return i, nil
 }
 
-// frontOf starts fault proxies in front of a running broker. knows is true if
+// startProxies starts fault proxies in front of a running broker. knows is true if
 // the proxies parse the broker's protocol, and false if they only forward bytes.
-func frontOf(ctx context.Context, product, raw string) (f *servers.Fronted, knows bool, err error) {
+func startProxies(ctx context.Context, product, raw string) (f *servers.Fronted, knows bool, err error) {
 	address := hostsOf(raw)
-	if plaintext(raw) {
+	if isPlaintext(raw) {
 		var options []servers.FrontOption
-		if n, err := strconv.Atoi(parameter(raw, "stream-port")); err == nil {
+		if n, err := strconv.Atoi(queryParameter(raw, "stream-port")); err == nil {
 			options = append(options, servers.FrontStreamPort(n))
 		}
 		if f, err = servers.Front(ctx, product, address, options...); !errors.Is(err, servers.ErrNoFront) {
 			return f, true, err
 		}
 	}
-	if parameter(raw, "queue") == "stream" || strings.Contains(address, "[") {
+	if queryParameter(raw, "queue") == "stream" || strings.Contains(address, "[") {
 		// Byte-forwarding proxies don't work in these two cases. A stream client
 		// would bypass them on the separate stream port. And they don't listen on
 		// IPv6, so a certificate that was issued for an IPv6 address would not
@@ -189,16 +189,16 @@ func behindFront(raw, proxies string) string {
 		hosts = append(hosts, net.JoinHostPort(host, port))
 	}
 	behind := strings.Replace(raw, hostsOf(raw), strings.Join(hosts, ","), 1)
-	if p := parameter(raw, "stream-port"); p != "" { // the proxy serves both protocols on one port
+	if p := queryParameter(raw, "stream-port"); p != "" { // the proxy serves both protocols on one port
 		behind = strings.Replace(behind, "stream-port="+p, "stream-port="+port, 1)
 	}
 	return behind
 }
 
-// frontable reports whether proxies can be put in front of the broker at a URL. Every
+// canProxy reports whether proxies can be put in front of the broker at a URL. Every
 // host must be a loopback address with a port. A proxy to a remote host would bypass the
 // adapter's refusal to send plaintext over a network.
-func frontable(raw string) bool {
+func canProxy(raw string) bool {
 	scheme, _, _ := strings.Cut(raw, "://")
 	_, query, _ := strings.Cut(raw, "?")
 	values, err := url.ParseQuery(query)
@@ -219,8 +219,8 @@ func frontable(raw string) bool {
 	return scheme != "rabbitmq" || values.Get("queue") != "stream" || !strings.Contains(hostsOf(raw), ",")
 }
 
-// plaintext reports whether a URL doesn't request TLS.
-func plaintext(raw string) bool {
+// isPlaintext reports whether a URL doesn't request TLS.
+func isPlaintext(raw string) bool {
 	scheme, _, _ := strings.Cut(raw, "://")
 	_, query, _ := strings.Cut(raw, "?")
 	values, err := url.ParseQuery(query)

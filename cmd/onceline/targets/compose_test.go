@@ -208,7 +208,7 @@ func TestFrontable(t *testing.T) {
 		"servicebus://k:v@127.0.0.1:5673/?admin=127.0.0.1:5673": false, // which of the two?
 		"pubsub://127.0.0.1:8085/project?exactly-once=true":     true,
 	} {
-		if got := frontable(raw); got != want {
+		if got := canProxy(raw); got != want {
 			t.Errorf("%s: %v", raw, got)
 		}
 	}
@@ -227,7 +227,7 @@ func TestPlaintext(t *testing.T) {
 		"pubsub://127.0.0.1:8085/project?tls=nonsense":   false,
 		"pubsub://127.0.0.1:8085/project?exactly-once=1": true,
 	} {
-		if got := plaintext(raw); got != want {
+		if got := isPlaintext(raw); got != want {
 			t.Errorf("%s: %v", raw, got)
 		}
 	}

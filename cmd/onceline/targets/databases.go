@@ -61,7 +61,7 @@ func Databases(ctx context.Context, p Progress) []Database {
 				return
 			}
 			if err == nil {
-				err = found[i].examine(ctx, db, kind.open)
+				err = found[i].checkDurability(ctx, db, kind.open)
 			}
 			if err != nil {
 				found[i].Err = fmt.Errorf("%s: %w", kind.name, err)
@@ -87,14 +87,14 @@ type databaseClient interface {
 	close(ctx context.Context) error
 }
 
-func (d *Database) examine(ctx context.Context, db *servers.Database, open func(context.Context, string) (databaseClient, error)) (err error) {
+func (d *Database) checkDurability(ctx context.Context, db *servers.Database, open func(context.Context, string) (databaseClient, error)) (err error) {
 	defer func() {
 		end, cancel := context.WithTimeout(context.WithoutCancel(ctx), databaseStop)
 		defer cancel()
 		err = errors.Join(err, db.Close(end))
 	}()
 	const value = "committed before the kill"
-	err = with(ctx, db.URL(), open, func(c databaseClient) error {
+	err = withDatabaseClient(ctx, db.URL(), open, func(c databaseClient) error {
 		if d.Version, err = c.version(ctx); err != nil {
 			return fmt.Errorf("query the server's version: %w", err)
 		}
@@ -109,7 +109,7 @@ func (d *Database) examine(ctx context.Context, db *servers.Database, open func(
 	if err := db.Kill(ctx); err != nil {
 		return err
 	}
-	return with(ctx, db.URL(), open, func(c databaseClient) error {
+	return withDatabaseClient(ctx, db.URL(), open, func(c databaseClient) error {
 		got, err := c.read(ctx)
 		if err != nil {
 			return fmt.Errorf("read the test value after the server was killed and restarted: %w", err)
@@ -119,9 +119,9 @@ func (d *Database) examine(ctx context.Context, db *servers.Database, open func(
 	})
 }
 
-// with opens a connection to the database at url, calls do with it, and closes
+// withDatabaseClient opens a connection to the database at url, calls do with it, and closes
 // it.
-func with(ctx context.Context, url string, open func(context.Context, string) (databaseClient, error), do func(databaseClient) error) error {
+func withDatabaseClient(ctx context.Context, url string, open func(context.Context, string) (databaseClient, error), do func(databaseClient) error) error {
 	c, err := open(ctx, url)
 	if err != nil {
 		return fmt.Errorf("connect to the server: %w", err)

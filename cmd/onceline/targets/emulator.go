@@ -27,20 +27,20 @@ func startModel[O any](start func(context.Context, ...O) (*localstack.Model, err
 	return func(ctx context.Context) (*localstack.Model, error) { return start(ctx) }
 }
 
-// clocked returns t, set up to run on an emulator whose clock the suite
+// withManualClock returns t, set up to run on an emulator whose clock the suite
 // advances. Advancing a shared clock would affect every probe, so each probe
 // gets its own emulator, which starts in milliseconds.
-func clocked(t conformance.Target, start starter, query string, open opener, entity func(string) broker.Entity) conformance.Target {
+func withManualClock(t conformance.Target, start starter, query string, open opener, entity func(string) broker.Entity) conformance.Target {
 	t.Kind, t.WishLease, t.Patience, t.Stores = report.KindEmulator, true, time.Second, Stores()
 	t.Start = func(ctx context.Context) (*conformance.Instance, error) {
 		e, err := start(ctx)
 		if err != nil {
 			return nil, err
 		}
-		i := network(e, query)
+		i := loopbackInstance(e, query)
 		i.Open = func(ctx context.Context) (broker.Conn, error) { return open(ctx, i.URL, e) }
 		i.Advance, i.Now, i.Entity = e.Advance, e.Now, entity
-		i.Guarded, i.Restricted = guardModel(t.Broker, query), restricted(t.Broker, query)
+		i.Guarded, i.Restricted = guardModel(t.Broker, query), restrictedHookFor(t.Broker, query)
 		addCloudLimits(i, e, query)
 		if t.Name == "pubsub" { // exactly-once subscriptions can't push
 			i.Push = pushPubSub(e.Address())
@@ -70,33 +70,33 @@ func twoNames(between string) func(string) broker.Entity {
 	}
 }
 
-// ordered returns an ordered entity whose topic and subscription have the same name.
-func ordered(name string) broker.Entity {
+// orderedEntity returns an ordered entity whose topic and subscription have the same name.
+func orderedEntity(name string) broker.Entity {
 	return broker.Entity{Topic: name, Subscription: name, Ordered: true}
 }
 
-// network returns a conformance.Instance that connects to the emulator e over
+// loopbackInstance returns a conformance.Instance that connects to the emulator e over
 // loopback TCP. query is added to the emulator's URL.
-func network(e localstack.Emulator, query string) *conformance.Instance {
-	url := join(e.URL(), query)
+func loopbackInstance(e localstack.Emulator, query string) *conformance.Instance {
+	url := appendQuery(e.URL(), query)
 	i := &conformance.Instance{
 		Open:     func(ctx context.Context) (broker.Conn, error) { return broker.Open(ctx, url) },
 		URL:      url,
 		Versions: e.Versions(),
-		Inject:   func(f conformance.Fault) (conformance.Injection, error) { return inject(e, f) },
-		Network:  func(n conformance.Network) error { carry(e, n); return nil },
+		Inject:   func(f conformance.Fault) (conformance.Injection, error) { return injectFault(e, f) },
+		Network:  func(n conformance.Network) error { setNetworkConditions(e, n); return nil },
 		Restart:  e.Restart,
 		Kill:     e.Kill,
 		Close:    e.Close,
 	}
 	scheme, _, _ := strings.Cut(url, ":")
-	i.Purge, i.FullSubscription = purger(scheme, i), subscriberWithoutRoom(scheme, i)
+	i.Purge, i.FullSubscription = purgeHook(scheme, i), fullSubscriptionHook(scheme, i)
 	return i
 }
 
-// carry applies the network conditions n to an emulator, or to the proxies in
+// setNetworkConditions applies the network conditions n to an emulator, or to the proxies in
 // front of a broker.
-func carry(e interface {
+func setNetworkConditions(e interface {
 	Slow(localstack.Slowness)
 	Freeze()
 	Thaw()
@@ -109,18 +109,18 @@ func carry(e interface {
 	}
 }
 
-// join appends query, which starts with a question mark, to a URL that may
+// appendQuery appends query, which starts with a question mark, to a URL that may
 // already have a query.
-func join(url, query string) string {
+func appendQuery(url, query string) string {
 	if query != "" && strings.Contains(url, "?") {
 		query = "&" + query[1:]
 	}
 	return url + query
 }
 
-// inject converts a conformance.Fault into a localstack.Fault, and injects it
+// injectFault converts a conformance.Fault into a localstack.Fault, and injects it
 // into e.
-func inject(e interface {
+func injectFault(e interface {
 	Inject(localstack.Fault) *localstack.Injection
 }, f conformance.Fault) (conformance.Injection, error) {
 	ops := map[conformance.FaultOp]localstack.Op{
@@ -140,14 +140,14 @@ func inject(e interface {
 	code := 0
 	if f.Kind == conformance.PushBack {
 		kind = localstack.Error
-		code, also = pushBack[nameOf(e)]
+		code, also = pushBack[brokerNameOf(e)]
 	}
 	if !known || !also {
 		return nil, fmt.Errorf("%s: %w", f, broker.ErrUnsupported)
 	}
 	what := localstack.Fault{Op: op, Kind: kind, Code: code, Match: f.Match, Times: f.Times, Cut: f.Cut, Delay: f.Delay}
 	if f.Op == conformance.OnCommit {
-		what = onCommit(nameOf(e), f, what)
+		what = onCommit(brokerNameOf(e), f, what)
 	}
 	i := e.Inject(what)
 	return i, i.Err()
@@ -179,8 +179,8 @@ var pushBack = map[string]int{
 	localstack.ServiceBusName: http.StatusServiceUnavailable,
 }
 
-// nameOf returns an emulator's broker name, or "" if it has no Name method.
-func nameOf(e any) string {
+// brokerNameOf returns an emulator's broker name, or "" if it has no Name method.
+func brokerNameOf(e any) string {
 	if n, ok := e.(interface{ Name() string }); ok {
 		return n.Name()
 	}

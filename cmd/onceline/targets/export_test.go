@@ -20,5 +20,5 @@ func WrongPipelines(name string, sink func(p conformance.Pipeline, to broker.Con
 		}
 	}
 	return conformance.Store{Kind: conformance.Checkpoints, Name: name, Make: stores.MakeFolder,
-		Pipelines: &conformance.Pipelines{Run: func(ctx context.Context, p conformance.Pipeline) error { return ps.Run(ctx, p) }, Beside: beside}}
+		Pipelines: &conformance.Pipelines{Run: func(ctx context.Context, p conformance.Pipeline) error { return ps.Run(ctx, p) }, Beside: startPipelineSource}}
 }

@@ -19,10 +19,10 @@ import (
 // run continues without the version.
 const versionWait = 5 * time.Second
 
-// identify queries the version of an external broker over c. model is true if
+// queryVersions queries the version of an external broker over c. model is true if
 // the broker is an emulator. Either result may be unset if the protocol doesn't
 // reveal it.
-func identify(ctx context.Context, product, raw string, c broker.Conn) (versions map[string]string, model bool) {
+func queryVersions(ctx context.Context, product, raw string, c broker.Conn) (versions map[string]string, model bool) {
 	ctx, cancel := context.WithTimeout(ctx, versionWait)
 	defer cancel()
 	version := ""

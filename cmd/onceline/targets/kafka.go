@@ -62,7 +62,7 @@ func kafkaModel(t *conformance.Target, params string) {
 		"group.share.record.lock.duration.ms": "2000",
 	})
 	instance := func(e localstack.Emulator) *conformance.Instance {
-		i := network(e, params)
+		i := loopbackInstance(e, params)
 		i.Guarded, i.Restricted = guardKafka(params), restrictKafka(params, config)
 		return i
 	}
@@ -124,8 +124,8 @@ func localKafka(p Progress) []conformance.Target {
 		onKafka(consumer, kafkaGroupTarget("kafka-group-848-local"), "?mode=group&protocol=consumer"),
 		onKafka(first, kafkaGroupTarget("kafka-group-tv1-local"), "?mode=group"+session),
 		onKafka(one, kafkaShareTarget("kafka-share-local"), "?mode=share"),
-		long(onKafka(three, kafkaGroupTarget("kafka-group-3"), "?mode=group"+session)),
-		long(onKafka(three, kafkaShareTarget("kafka-share-3"), "?mode=share")),
+		markLongRunning(onKafka(three, kafkaGroupTarget("kafka-group-3"), "?mode=group"+session)),
+		markLongRunning(onKafka(three, kafkaShareTarget("kafka-share-3"), "?mode=share")),
 	}
 }
 
@@ -149,8 +149,8 @@ func onKafka(s *sharedServer[*servers.KafkaServer], t conformance.Target, query 
 		// rejoin one broker at the same time.
 		t.Like, t.Session, t.SlowStart = "kafka-group", kafkaServerSession, 20*time.Second
 	}
-	return s.runs(t, func(ctx context.Context, e *servers.KafkaServer) (*conformance.Instance, error) {
-		i := network(e, query)
+	return s.attachTarget(t, func(ctx context.Context, e *servers.KafkaServer) (*conformance.Instance, error) {
+		i := loopbackInstance(e, query)
 		i.Guarded = guardKafkaServer(e, query)
 		nodes := len(e.Pids())
 		i.Versions["nodes"] = strconv.Itoa(nodes)
@@ -160,7 +160,7 @@ func onKafka(s *sharedServer[*servers.KafkaServer], t conformance.Target, query 
 			if t.Lease > 0 { // a share group's acks go to the partition's leader
 				acks = kafkaHolders(e)
 			}
-			i.Settler = settler(e, acks, clusterNodes, nil)
+			i.Settler = settlerHook(e, acks, clusterNodes, nil)
 		}
 		if err := warmKafka(ctx, i, "warm-"+t.Name); err != nil {
 			return nil, fmt.Errorf("warm up Kafka with a first message: %w", err)
@@ -216,11 +216,11 @@ func threeKafka(p Progress) conformance.Cluster {
 			e, err := servers.StartKafkaServer(ctx, servers.KafkaOption(localkafka.Brokers(clusterNodes)), servers.Partitionable(),
 				servers.KafkaOption(localkafka.Configs(map[string]string{"group.share.record.lock.duration.ms": fmt.Sprint(kafkaServerLease.Milliseconds())})), p.option("kafka-3"))
 			if err != nil {
-				return nil, absent(err)
+				return nil, markAbsentIfNotInstalled(err)
 			}
 			d := disturbance{nodes: e, down: 4 * time.Second, up: 6 * time.Second, cut: 8 * time.Second, holders: kafkaHolders(e)}
 			return &conformance.ClusterInstance{
-				Instances:    []*conformance.Instance{network(e, "?mode=group&session="+kafkaServerSession.String()), network(e, "?mode=share")},
+				Instances:    []*conformance.Instance{loopbackInstance(e, "?mode=group&session="+kafkaServerSession.String()), loopbackInstance(e, "?mode=share")},
 				Disturbances: func(int) []conformance.Disturbance { return d.all() },
 				Close:        e.Close,
 			}, nil

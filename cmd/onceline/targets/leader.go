@@ -16,18 +16,18 @@ import (
 // new leader.
 const leaderProbe = 3 * time.Minute
 
-// holders is a function that returns the leader node and the number of in-sync
+// replicaQuery is a function that returns the leader node and the number of in-sync
 // replicas of an entity's data.
-type holders = func(context.Context, broker.Entity) (servers.Replication, error)
+type replicaQuery = func(context.Context, broker.Entity) (servers.Replication, error)
 
-func natsHolders(e *servers.NATSCluster) holders {
+func natsHolders(e *servers.NATSCluster) replicaQuery {
 	return func(ctx context.Context, entity broker.Entity) (servers.Replication, error) {
 		stream, _, _ := strings.Cut(entity.Subscription, "/")
 		return e.Replication(ctx, stream)
 	}
 }
 
-func kafkaHolders(e *servers.KafkaServer) holders {
+func kafkaHolders(e *servers.KafkaServer) replicaQuery {
 	return func(ctx context.Context, entity broker.Entity) (servers.Replication, error) {
 		return e.Replication(ctx, entity.Topic, 0)
 	}
@@ -36,7 +36,7 @@ func kafkaHolders(e *servers.KafkaServer) holders {
 // natsSettlers returns a function that looks up the leader and replicas of an
 // entity's JetStream consumer. The consumer stores the acks, and its leader can
 // differ from the stream's.
-func natsSettlers(e *servers.NATSCluster) holders {
+func natsSettlers(e *servers.NATSCluster) replicaQuery {
 	return func(ctx context.Context, entity broker.Entity) (servers.Replication, error) {
 		stream, consumer, _ := strings.Cut(entity.Subscription, "/")
 		return e.ConsumerReplication(ctx, stream, consumer)
@@ -46,7 +46,7 @@ func natsSettlers(e *servers.NATSCluster) holders {
 // kafkaCoordinator returns a function that looks up the leader and replicas of
 // the topic that stores the groups' offsets. In these clusters that topic has a
 // single partition.
-func kafkaCoordinator(e *servers.KafkaServer) holders {
+func kafkaCoordinator(e *servers.KafkaServer) replicaQuery {
 	return func(ctx context.Context, _ broker.Entity) (servers.Replication, error) {
 		return e.Replication(ctx, "__consumer_offsets", 0)
 	}
@@ -55,7 +55,7 @@ func kafkaCoordinator(e *servers.KafkaServer) holders {
 // rabbitHolders returns a function that looks up the leader and replicas of an
 // entity's queue. If streams is true, it looks up the stream that has the
 // topic's name.
-func rabbitHolders(e *servers.RabbitMQServer, streams bool) holders {
+func rabbitHolders(e *servers.RabbitMQServer, streams bool) replicaQuery {
 	return func(ctx context.Context, entity broker.Entity) (servers.Replication, error) {
 		if streams {
 			return e.Replication(ctx, entity.Topic)
@@ -68,7 +68,7 @@ func rabbitHolders(e *servers.RabbitMQServer, streams bool) holders {
 // entity with the given number of replicas. That function doesn't wait for the
 // replicas to catch up before the kill, because the probe tests whether
 // unreplicated messages are lost.
-func oneByOne(i *conformance.Instance, n nodes, of holders, replicas int) {
+func oneByOne(i *conformance.Instance, n nodes, of replicaQuery, replicas int) {
 	d := disturbance{nodes: n, holders: of}
 	i.KillLeader = func(ctx context.Context, e broker.Entity) (func(context.Context) error, error) {
 		r, err := d.inSync(ctx, e, 1)
@@ -88,11 +88,11 @@ func oneByOne(i *conformance.Instance, n nodes, of holders, replicas int) {
 	}
 }
 
-// settler returns the implementation of Instance.Settler. That function waits
+// settlerHook returns the implementation of Instance.Settler. That function waits
 // until the given number of replicas are in sync, and returns the leader node
 // for an entity's acks. urlOf, if not nil, returns one node's URL, for clients
 // that don't find the leader themselves.
-func settler(n nodes, of holders, replicas int, urlOf func(node int) string) func(context.Context, broker.Entity) (conformance.Node, error) {
+func settlerHook(n nodes, of replicaQuery, replicas int, urlOf func(node int) string) func(context.Context, broker.Entity) (conformance.Node, error) {
 	d := disturbance{nodes: n, holders: of}
 	return func(ctx context.Context, e broker.Entity) (conformance.Node, error) {
 		r, err := d.inSync(ctx, e, replicas)

@@ -51,15 +51,15 @@ func Local(p Progress) []conformance.Target {
 	redis := &storeServer{start: servers.StartRedis, options: []servers.ServerOption{p.option("redis")}}
 	postgres := &storeServer{start: servers.StartPostgres, options: []servers.ServerOption{p.option("postgres")}}
 	mariadb := &storeServer{start: servers.StartMariaDB, options: []servers.ServerOption{p.option("mariadb")}, prepare: stores.PrepareMySQL}
-	spare := stores.Embedded(beside) // used if neither database is installed
+	spare := stores.Embedded(startPipelineSource) // used if neither database is installed
 	for i := range spare {
 		spare[i].Spare = true
 	}
 	for i := range ts {
-		ts[i].Stores = slices.Concat(stores.Postgres(postgres.make), stores.MySQL(mariadb.make), spare, stores.Redis(redis.make))
-		redis.shared(&ts[i])
-		postgres.shared(&ts[i])
-		mariadb.shared(&ts[i])
+		ts[i].Stores = slices.Concat(stores.Postgres(postgres.createStore), stores.MySQL(mariadb.createStore), spare, stores.Redis(redis.createStore))
+		redis.attachTarget(&ts[i])
+		postgres.attachTarget(&ts[i])
+		mariadb.attachTarget(&ts[i])
 		if ts[i].StartWithin == 0 {
 			ts[i].StartWithin = startServer
 		}
@@ -67,39 +67,39 @@ func Local(p Progress) []conformance.Target {
 	return ts
 }
 
-// long marks t as taking minutes to run.
-func long(t conformance.Target) conformance.Target {
+// markLongRunning marks t as taking minutes to run.
+func markLongRunning(t conformance.Target) conformance.Target {
 	t.Long = true
 	return t
 }
 
-// absent converts ErrNotInstalled into an error that marks the target as absent.
-func absent(err error) error {
+// markAbsentIfNotInstalled converts ErrNotInstalled into an error that marks the target as absent.
+func markAbsentIfNotInstalled(err error) error {
 	if errors.Is(err, servers.ErrNotInstalled) {
-		return missing{err}
+		return notInstalledError{err}
 	}
 	return err
 }
 
-// missing is an error that matches conformance.ErrAbsent. Its text names the
+// notInstalledError is an error that matches conformance.ErrAbsent. Its text names the
 // software to install, without the prefix from servers.ErrNotInstalled.
-type missing struct{ error }
+type notInstalledError struct{ error }
 
-func (m missing) Error() string {
+func (m notInstalledError) Error() string {
 	return strings.TrimPrefix(m.error.Error(), servers.ErrNotInstalled.Error()+": ")
 }
 
-func (m missing) Is(target error) bool { return target == conformance.ErrAbsent }
+func (m notInstalledError) Is(target error) bool { return target == conformance.ErrAbsent }
 
-func (m missing) Unwrap() error { return m.error }
+func (m notInstalledError) Unwrap() error { return m.error }
 
-// local returns a Target.Start function that starts one server for all the target's
+// startLocalServer returns a Target.Start function that starts one server for all the target's
 // probes.
-func local[E localstack.Emulator](start func(context.Context) (E, error), instance func(E) *conformance.Instance) func(context.Context) (*conformance.Instance, error) {
+func startLocalServer[E localstack.Emulator](start func(context.Context) (E, error), instance func(E) *conformance.Instance) func(context.Context) (*conformance.Instance, error) {
 	return func(ctx context.Context) (*conformance.Instance, error) {
 		e, err := start(ctx)
 		if err != nil {
-			return nil, absent(err)
+			return nil, markAbsentIfNotInstalled(err)
 		}
 		return instance(e), nil
 	}

@@ -29,7 +29,7 @@ func Memory(options ...memory.Option) conformance.Target {
 			Close:   func(context.Context) error { b.Close(); return nil },
 
 			Restricted:       restrictMemory,
-			FullSubscription: subscriberWithoutRoom("memory", nil),
+			FullSubscription: fullSubscriptionHook("memory", nil),
 		}, nil
 	}
 	return conformance.Target{

@@ -23,7 +23,7 @@ func NATS() conformance.Target {
 	t := natsTarget("nats")
 	t.Kind, t.Real, t.Stores = report.KindEmulator, true, Stores()
 	instance := func(e localstack.Emulator) *conformance.Instance {
-		i := natsInstance(network(e, natsBatches))
+		i := natsInstance(loopbackInstance(e, natsBatches))
 		i.Guarded, i.Restricted = guardNATS(), restrictNATS
 		return i
 	}
@@ -73,9 +73,9 @@ func localNATS(p Progress) []conformance.Target {
 // natsBoundary returns the declared boundary for the stream configuration in a
 // URL's parameters.
 func natsBoundary(raw string) boundary.Boundary {
-	replicas := parameter(raw, "replicas")
-	switch retention := parameter(raw, "retention"); {
-	case parameter(raw, "storage") == "memory":
+	replicas := queryParameter(raw, "replicas")
+	switch retention := queryParameter(raw, "retention"); {
+	case queryParameter(raw, "storage") == "memory":
 		return nats.BoundaryMemory()
 	case retention == "workqueue":
 		return nats.BoundaryWorkQueue()
@@ -93,16 +93,16 @@ func natsBoundary(raw string) boundary.Boundary {
 func natsVariant(name, query string) conformance.Target {
 	t := natsTarget(name)
 	t.Kind, t.Real, t.Like, t.Boundary = report.KindLocal, true, "nats", natsBoundary(query)
-	t.Start = local(func(ctx context.Context) (*localstack.NATS, error) { return localstack.StartNATS(ctx) },
+	t.Start = startLocalServer(func(ctx context.Context) (*localstack.NATS, error) { return localstack.StartNATS(ctx) },
 		func(e *localstack.NATS) *conformance.Instance {
-			return guarded(natsInstance(network(e, query)), guardNATS())
+			return withGuardedHook(natsInstance(loopbackInstance(e, query)), guardNATS())
 		})
 	t.Private = func(ctx context.Context) (*conformance.Instance, error) {
 		e, err := localstack.StartChild(ctx, localstack.NATSName)
 		if err != nil {
 			return nil, err
 		}
-		return guarded(natsInstance(network(e, query)), guardNATS()), nil
+		return withGuardedHook(natsInstance(loopbackInstance(e, query)), guardNATS()), nil
 	}
 	return t
 }
@@ -119,33 +119,33 @@ func natsReplicated(p Progress) conformance.Target {
 	t := natsTarget(name)
 	t.Kind, t.Real, t.Like, t.Boundary = report.KindLocal, true, "nats", natsBoundary(query)
 	t.Lease = 4 * time.Second // replication across three processes can be slow, and the lease must outlast it
-	t.Start = local(func(ctx context.Context) (*servers.NATSCluster, error) {
+	t.Start = startLocalServer(func(ctx context.Context) (*servers.NATSCluster, error) {
 		tell("NATS: starting three nodes")
 		e, err := servers.StartNATSCluster(ctx, 3)
 		if err != nil {
 			return nil, err
 		}
-		if err := placed(ctx, e.URL()+query); err != nil {
+		if err := awaitStreamPlacement(ctx, e.URL()+query); err != nil {
 			return nil, errors.Join(err, e.Close(context.WithoutCancel(ctx)))
 		}
 		tell("NATS: ready")
 		return e, nil
 	}, func(e *servers.NATSCluster) *conformance.Instance {
-		i := guarded(natsInstance(network(e, query)), guardNATS())
+		i := withGuardedHook(natsInstance(loopbackInstance(e, query)), guardNATS())
 		oneByOne(i, natsNodes{e}, natsHolders(e), clusterNodes)
-		i.Settler = settler(natsNodes{e}, natsSettlers(e), clusterNodes, func(n int) string {
+		i.Settler = settlerHook(natsNodes{e}, natsSettlers(e), clusterNodes, func(n int) string {
 			return "nats://" + strings.Split(e.Address(), ",")[n] + query
 		})
 		return i
 	})
 	t.ProbeWithin = leaderProbe
-	return long(t)
+	return markLongRunning(t)
 }
 
-// placed waits until a new NATS cluster can create a replicated stream. The
+// awaitStreamPlacement waits until a new NATS cluster can create a replicated stream. The
 // cluster responds to other requests earlier, before its leader has discovered
 // enough nodes.
-func placed(ctx context.Context, url string) (err error) {
+func awaitStreamPlacement(ctx context.Context, url string) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	c, err := broker.Open(ctx, url)
@@ -182,11 +182,11 @@ func threeNATS(p Progress) conformance.Cluster {
 			}
 			e, err := servers.StartNATSCluster(ctx, clusterNodes, localnats.Partitionable())
 			if err != nil {
-				return nil, absent(err)
+				return nil, markAbsentIfNotInstalled(err)
 			}
 			d := disturbance{nodes: natsNodes{e}, down: 3 * time.Second, up: 4 * time.Second, cut: 12 * time.Second, holders: natsHolders(e)}
 			return &conformance.ClusterInstance{
-				Instances:    []*conformance.Instance{natsInstance(network(e, "?replicas=3"))},
+				Instances:    []*conformance.Instance{natsInstance(loopbackInstance(e, "?replicas=3"))},
 				Disturbances: func(int) []conformance.Disturbance { return d.all() },
 				Close:        e.Close,
 			}, nil

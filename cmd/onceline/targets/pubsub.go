@@ -33,21 +33,21 @@ func pubsubOrderedTarget() conformance.Target {
 
 // PubSub returns the target for the Pub/Sub emulator with plain subscriptions.
 func PubSub() conformance.Target {
-	return clocked(pubsubTarget(),
+	return withManualClock(pubsubTarget(),
 		startModel(localstack.StartPubSub), "", openPubSub(false), oneName(""))
 }
 
 // PubSubExactlyOnce returns the target for the Pub/Sub emulator with
 // exactly-once subscriptions.
 func PubSubExactlyOnce() conformance.Target {
-	return clocked(pubsubExactlyOnceTarget(),
+	return withManualClock(pubsubExactlyOnceTarget(),
 		startModel(localstack.StartPubSub), "?exactly-once=true", openPubSub(true), oneName(""))
 }
 
 // PubSubOrdered returns the target for the Pub/Sub emulator with exactly-once,
 // ordered subscriptions. Every message has a key.
 func PubSubOrdered() conformance.Target {
-	return clocked(pubsubOrderedTarget(), startModel(localstack.StartPubSub), "?exactly-once=true", openPubSub(true), ordered)
+	return withManualClock(pubsubOrderedTarget(), startModel(localstack.StartPubSub), "?exactly-once=true", openPubSub(true), orderedEntity)
 }
 
 func openPubSub(exactlyOnce bool) opener {
@@ -127,8 +127,8 @@ func pubsubEmulator(one *sharedServer[*servers.Server], t conformance.Target, qu
 	t.Deviations = append(append(deviations, forgets...), nackedBehind, releasedBehind)
 	t.Like, t.Name = t.Name, one.name+t.Name[len("pubsub"):]
 	t.Kind, t.WishLease, t.Patience = report.KindLocal, true, 2*time.Second
-	return one.runs(t, func(_ context.Context, e *servers.Server) (*conformance.Instance, error) {
-		i := network(e, query)
+	return one.attachTarget(t, func(_ context.Context, e *servers.Server) (*conformance.Instance, error) {
+		i := loopbackInstance(e, query)
 		i.Entity = oneName("")
 		return i, nil
 	})
@@ -140,7 +140,7 @@ func pubsubEmulatorOrdered(one *sharedServer[*servers.Server]) conformance.Targe
 	t.Start = func(ctx context.Context) (*conformance.Instance, error) {
 		i, err := start(ctx)
 		if err == nil {
-			i.Entity = ordered
+			i.Entity = orderedEntity
 			i.Purge = nil // the emulator can't seek on an ordered subscription (PS-F-100)
 		}
 		return i, err

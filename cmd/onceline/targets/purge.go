@@ -23,10 +23,10 @@ import (
 	"github.com/onceline/onceline/localstack"
 )
 
-// purger returns a function that empties an entity through the SDK's client, or nil for
+// purgeHook returns a function that empties an entity through the SDK's client, or nil for
 // an unknown scheme. The function returns broker.ErrUnsupported if the entity can't be
 // purged.
-func purger(scheme string, i *conformance.Instance) func(ctx context.Context, e broker.Entity) error {
+func purgeHook(scheme string, i *conformance.Instance) func(ctx context.Context, e broker.Entity) error {
 	purges := map[string]func(context.Context, *conformance.Instance, broker.Conn, broker.Entity) error{
 		"nats": purgeNATS, "kafka": purgeKafka, "sqs": purgeSQS, "pubsub": purgePubSub, "rabbitmq": purgeRabbitMQ, "servicebus": purgeServiceBus,
 	}
@@ -44,9 +44,9 @@ func purger(scheme string, i *conformance.Instance) func(ctx context.Context, e 
 	}
 }
 
-// client returns the connection's underlying SDK client, which must have the
+// sdkClient returns the connection's underlying SDK client, which must have the
 // type T.
-func client[T any](c broker.Conn) (T, error) {
+func sdkClient[T any](c broker.Conn) (T, error) {
 	var t T
 	if !c.As(&t) {
 		return t, fmt.Errorf("the connection does not expose an SDK client of type %T", t)
@@ -55,7 +55,7 @@ func client[T any](c broker.Conn) (T, error) {
 }
 
 func purgeNATS(ctx context.Context, _ *conformance.Instance, c broker.Conn, e broker.Entity) error {
-	js, err := client[jetstream.JetStream](c)
+	js, err := sdkClient[jetstream.JetStream](c)
 	if err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func purgeNATS(ctx context.Context, _ *conformance.Instance, c broker.Conn, e br
 
 // purgeKafka deletes all records, because Kafka has no purge.
 func purgeKafka(ctx context.Context, _ *conformance.Instance, c broker.Conn, e broker.Entity) error {
-	cl, err := client[*kgo.Client](c)
+	cl, err := sdkClient[*kgo.Client](c)
 	if err != nil {
 		return err
 	}
@@ -86,7 +86,7 @@ func purgeKafka(ctx context.Context, _ *conformance.Instance, c broker.Conn, e b
 }
 
 func purgeSQS(ctx context.Context, _ *conformance.Instance, c broker.Conn, e broker.Entity) error {
-	cl, err := client[*sqs.Client](c)
+	cl, err := sdkClient[*sqs.Client](c)
 	if err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func purgeSQS(ctx context.Context, _ *conformance.Instance, c broker.Conn, e bro
 // purgePubSub seeks the subscription to the current time, which marks all
 // earlier messages as acked.
 func purgePubSub(ctx context.Context, i *conformance.Instance, c broker.Conn, e broker.Entity) error {
-	cl, err := client[*pubsubadmin.SubscriptionAdminClient](c)
+	cl, err := sdkClient[*pubsubadmin.SubscriptionAdminClient](c)
 	if err != nil {
 		return err
 	}
@@ -121,10 +121,10 @@ func purgePubSub(ctx context.Context, i *conformance.Instance, c broker.Conn, e 
 }
 
 func purgeRabbitMQ(_ context.Context, i *conformance.Instance, c broker.Conn, e broker.Entity) error {
-	if parameter(i.URL, "queue") == "stream" {
+	if queryParameter(i.URL, "queue") == "stream" {
 		return broker.Errorf(broker.ErrUnsupported, nil, "purge %s: a stream can't be purged; only its retention removes messages", e.Topic)
 	}
-	conn, err := client[*amqp091.Connection](c)
+	conn, err := sdkClient[*amqp091.Connection](c)
 	if err != nil {
 		return err
 	}
@@ -147,11 +147,11 @@ const (
 // Microsoft's tools either do the same, or use a request that the Go SDK doesn't
 // support.
 func purgeServiceBus(ctx context.Context, i *conformance.Instance, c broker.Conn, e broker.Entity) error {
-	cl, err := client[*azservicebus.Client](c)
+	cl, err := sdkClient[*azservicebus.Client](c)
 	if err != nil {
 		return err
 	}
-	if parameter(i.URL, "sessions") != "true" {
+	if queryParameter(i.URL, "sessions") != "true" {
 		r, err := cl.NewReceiverForQueue(e.Topic, &azservicebus.ReceiverOptions{ReceiveMode: azservicebus.ReceiveModeReceiveAndDelete})
 		if err != nil {
 			return err

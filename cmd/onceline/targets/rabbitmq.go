@@ -40,7 +40,7 @@ func RabbitMQClassic() conformance.Target {
 // RabbitMQQuorum returns the target for the RabbitMQ emulator with quorum
 // queues.
 func RabbitMQQuorum() conformance.Target {
-	return clocked(rabbitMQQuorumTarget(),
+	return withManualClock(rabbitMQQuorumTarget(),
 		startModel(localstack.StartRabbitMQ), "?queue=quorum&consumer-timeout="+rabbitLease.String(), openRabbitMQ, twoNames("/"))
 }
 
@@ -69,7 +69,7 @@ func realTime(t conformance.Target, query string) conformance.Target {
 		if err != nil {
 			return nil, err
 		}
-		i := network(e, strings.ReplaceAll(query, "PORT", port))
+		i := loopbackInstance(e, strings.ReplaceAll(query, "PORT", port))
 		i.Entity, i.Guarded, i.Restricted = twoNames("/"), guardRabbitMQ(i), restrictRabbitMQ(query)
 		if !t.Exclusive { // a stream is never full, because it drops its oldest messages
 			i.Fill = fillRabbitMQ

@@ -60,9 +60,9 @@ func localRabbitMQ(p Progress) []conformance.Target {
 		onRabbitMQ(one, classic, classic.Name+"-local", "?queue=classic"),
 		onRabbitMQ(one, quorum, quorum.Name+"-local", "?queue=quorum"),
 		onRabbitMQ(one, stream, stream.Name+"-local", "?queue=stream"),
-		long(onRabbitMQ(three, classic, classic.Name+"-3", "?queue=classic")),
-		long(onRabbitMQ(three, quorum, quorum.Name+"-3", "?queue=quorum")),
-		long(onRabbitMQ(three, stream, stream.Name+"-3", "?queue=stream")),
+		markLongRunning(onRabbitMQ(three, classic, classic.Name+"-3", "?queue=classic")),
+		markLongRunning(onRabbitMQ(three, quorum, quorum.Name+"-3", "?queue=quorum")),
+		markLongRunning(onRabbitMQ(three, stream, stream.Name+"-3", "?queue=stream")),
 	}
 }
 
@@ -89,13 +89,13 @@ func onRabbitMQ(s *sharedServer[*servers.RabbitMQServer], t conformance.Target, 
 	if t.Lease > 0 {
 		query += "&consumer-timeout=" + t.Lease.String()
 	}
-	return s.runs(t, func(ctx context.Context, e *servers.RabbitMQServer) (*conformance.Instance, error) {
+	return s.attachTarget(t, func(ctx context.Context, e *servers.RabbitMQServer) (*conformance.Instance, error) {
 		q := query
 		if t.Exclusive { // streams: the first node advertises the others
 			_, port, _ := net.SplitHostPort(strings.Split(e.Address(), ",")[0]) // localstack's addresses are valid
 			q += "&stream-port=" + port
 		}
-		i := network(e, q)
+		i := loopbackInstance(e, q)
 		i.Entity, i.Guarded = twoNames("/"), guardRabbitMQ(i)
 		if !t.Exclusive { // a stream is never full, because it drops its oldest messages
 			i.Fill = fillRabbitMQ
@@ -112,7 +112,7 @@ func onRabbitMQ(s *sharedServer[*servers.RabbitMQServer], t conformance.Target, 
 				replicas = 1
 			}
 			oneByOne(i, e, rabbitHolders(e, t.Exclusive), replicas)
-			i.Settler = settler(e, rabbitHolders(e, t.Exclusive), replicas, nil)
+			i.Settler = settlerHook(e, rabbitHolders(e, t.Exclusive), replicas, nil)
 		}
 		i.Kill = func(ctx context.Context) error {
 			if !sleep.For(ctx, localRabbitSettle) {
@@ -150,9 +150,9 @@ func threeRabbitMQ(p Progress) conformance.Cluster {
 		Start: func(ctx context.Context) (*conformance.ClusterInstance, error) {
 			e, err := servers.StartRabbitMQServer(ctx, servers.RabbitMQNodes(clusterNodes), servers.Partitionable(), p.option("rabbitmq-3"))
 			if err != nil {
-				return nil, absent(err)
+				return nil, markAbsentIfNotInstalled(err)
 			}
-			onQueue := network(e, "?queue=quorum&heartbeat=2s")
+			onQueue := loopbackInstance(e, "?queue=quorum&heartbeat=2s")
 			onQueue.URL = strings.Replace(onQueue.URL, "?", "/?", 1)
 			onQueue.Open = func(ctx context.Context) (broker.Conn, error) { return broker.Open(ctx, onQueue.URL) }
 			onQueue.Entity = twoNames("/")
@@ -202,7 +202,7 @@ func streamInstance(e *servers.RabbitMQServer, parameters string) *conformance.I
 		return new(net.Dialer).DialContext(ctx, network, addr)
 	}
 	url := "rabbitmq://" + strings.Join(hosts, ",") + "/?queue=stream&stream-port=1&insecure-credentials=true&" + parameters
-	i := network(e, "")
+	i := loopbackInstance(e, "")
 	i.URL = ""
 	i.Open = func(ctx context.Context) (broker.Conn, error) { return rabbitmq.Dial(ctx, url, rabbitmq.Dialer(dial)) }
 	i.Entity = twoNames("/")

@@ -51,7 +51,7 @@ func TestOlderRabbitMQModel(t *testing.T) {
 			if err != nil {
 				return nil, err
 			}
-			i := network(e, strings.ReplaceAll(query, "PORT", port)+"&max-body="+strconv.Itoa(localRabbitBody))
+			i := loopbackInstance(e, strings.ReplaceAll(query, "PORT", port)+"&max-body="+strconv.Itoa(localRabbitBody))
 			i.Entity = twoNames("/")
 			return i, nil
 		}

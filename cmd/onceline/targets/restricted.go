@@ -23,11 +23,11 @@ import (
 	"github.com/onceline/onceline/localstack/sqs"
 )
 
-// restricter is the type of conformance.Instance.Restricted. Such a function
+// restrictedHook is the type of conformance.Instance.Restricted. Such a function
 // creates an entity, and returns an instance whose clients may use the entity
 // but have no administrative permissions. It starts a separate broker, because
 // most emulators restrict all their clients at once.
-type restricter = func(context.Context, broker.Entity) (*conformance.Instance, error)
+type restrictedHook = func(context.Context, broker.Entity) (*conformance.Instance, error)
 
 // provision creates the entity e through admin, calls restrict to remove the
 // administrative permissions, and returns admin. restrict may modify admin. If
@@ -49,19 +49,19 @@ func provision(ctx context.Context, admin *conformance.Instance, e broker.Entity
 // restrictModel returns a restricter for an emulator whose options have the form
 // func(*S), where S is its server type. restrict removes the permissions on that
 // server.
-func restrictModel[S any, O ~func(*S)](start func(context.Context, ...O) (*localstack.Model, error), query string, restrict func(*S)) restricter {
+func restrictModel[S any, O ~func(*S)](start func(context.Context, ...O) (*localstack.Model, error), query string, restrict func(*S)) restrictedHook {
 	return func(ctx context.Context, e broker.Entity) (*conformance.Instance, error) {
 		var server *S
 		m, err := start(ctx, func(s *S) { server = s })
 		if err != nil {
 			return nil, err
 		}
-		return provision(ctx, network(m, query), e, func() error { restrict(server); return nil })
+		return provision(ctx, loopbackInstance(m, query), e, func() error { restrict(server); return nil })
 	}
 }
 
-// restricted returns the restricter of a broker's emulator. query is added to its URL.
-func restricted(product, query string) restricter {
+// restrictedHookFor returns the restricter of a broker's emulator. query is added to its URL.
+func restrictedHookFor(product, query string) restrictedHook {
 	switch product {
 	case "sqs":
 		return restrictModel(localstack.StartSQS, query, func(s *sqs.Server) {
@@ -79,7 +79,7 @@ func restricted(product, query string) restricter {
 
 // restrictRabbitMQ returns a restricter that removes the user's configure
 // permission. PORT in query is replaced by the server's port.
-func restrictRabbitMQ(query string) restricter {
+func restrictRabbitMQ(query string) restrictedHook {
 	return func(ctx context.Context, e broker.Entity) (*conformance.Instance, error) {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -90,7 +90,7 @@ func restrictRabbitMQ(query string) restricter {
 		s = rabbitmq.New(rabbitmq.WithClock(streams.Clock()), rabbitmq.WithStreams(streams))
 		go func() { _ = s.Serve(l) }() // ends with Close
 		port := strconv.Itoa(l.Addr().(*net.TCPAddr).Port)
-		i := opens("rabbitmq://" + l.Addr().String() + "/" + strings.ReplaceAll(query, "PORT", port))
+		i := instanceForURL("rabbitmq://" + l.Addr().String() + "/" + strings.ReplaceAll(query, "PORT", port))
 		i.Close = func(ctx context.Context) error { return errors.Join(s.Close(ctx), streams.Close(ctx)) }
 		return provision(ctx, i, e, func() error { return s.SetPermissions("guest", rabbitmq.Permissions{Write: ".*", Read: ".*"}) })
 	}
@@ -98,13 +98,13 @@ func restrictRabbitMQ(query string) restricter {
 
 // restrictKafka returns a restricter that limits clients to the ACLs READ and
 // WRITE.
-func restrictKafka(query string, options ...localstack.KafkaOption) restricter {
+func restrictKafka(query string, options ...localstack.KafkaOption) restrictedHook {
 	return func(ctx context.Context, e broker.Entity) (*conformance.Instance, error) {
 		k, err := localstack.StartKafka(ctx, options...)
 		if err != nil {
 			return nil, err
 		}
-		return provision(ctx, network(k, query), e, func() error { k.DenyAdmin(true); return nil })
+		return provision(ctx, loopbackInstance(k, query), e, func() error { k.DenyAdmin(true); return nil })
 	}
 }
 
@@ -134,7 +134,7 @@ func restrictNATS(ctx context.Context, e broker.Entity) (*conformance.Instance, 
 		return nil, errors.Join(errors.New("the NATS server did not start"), stop(ctx))
 	}
 	as := func(user string) *conformance.Instance {
-		return opens("nats://" + user + ":" + knownSecret + "@" + s.Addr().String())
+		return instanceForURL("nats://" + user + ":" + knownSecret + "@" + s.Addr().String())
 	}
 	i := as("operator")
 	i.Close = stop

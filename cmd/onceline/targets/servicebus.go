@@ -21,14 +21,14 @@ func serviceBusSessionsTarget() conformance.Target {
 // ServiceBusQueue returns the target for the Service Bus emulator, with queues
 // that detect duplicates.
 func ServiceBusQueue() conformance.Target {
-	return clocked(serviceBusQueueTarget(),
+	return withManualClock(serviceBusQueueTarget(),
 		startModel(localstack.StartServiceBus), "", openServiceBus, oneName(""))
 }
 
 // ServiceBusSessions returns the target for the Service Bus emulator, with
 // queues that have sessions and detect duplicates.
 func ServiceBusSessions() conformance.Target {
-	return clocked(serviceBusSessionsTarget(),
+	return withManualClock(serviceBusSessionsTarget(),
 		startModel(localstack.StartServiceBus), "?sessions=true", openServiceBus, oneName(""))
 }
 

@@ -21,27 +21,27 @@ type sharedServer[E localstack.Emulator] struct {
 	failed error // remembered, so that other targets don't retry a failed start
 }
 
-// runs returns t, set up to run on this server. instance builds the target's instance,
+// attachTarget returns t, set up to run on this server. instance builds the target's instance,
 // and must close what it opened if it fails.
-func (s *sharedServer[E]) runs(t conformance.Target, instance func(context.Context, E) (*conformance.Instance, error)) conformance.Target {
+func (s *sharedServer[E]) attachTarget(t conformance.Target, instance func(context.Context, E) (*conformance.Instance, error)) conformance.Target {
 	t.Server = s.name
 	t.Start = func(ctx context.Context) (*conformance.Instance, error) {
-		e, err := s.enter(ctx)
+		e, err := s.acquire(ctx)
 		if err != nil {
-			return nil, absent(err)
+			return nil, markAbsentIfNotInstalled(err)
 		}
 		i, err := instance(ctx, e)
 		if err != nil {
-			return nil, errors.Join(err, s.leave(context.WithoutCancel(ctx)))
+			return nil, errors.Join(err, s.release(context.WithoutCancel(ctx)))
 		}
-		i.Close = s.leave
+		i.Close = s.release
 		return i, nil
 	}
 	return t
 }
 
-// enter returns the server, and starts it for its first user.
-func (s *sharedServer[E]) enter(ctx context.Context) (E, error) {
+// acquire returns the server, and starts it for its first user.
+func (s *sharedServer[E]) acquire(ctx context.Context) (E, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.users == 0 && s.failed == nil {
@@ -54,8 +54,8 @@ func (s *sharedServer[E]) enter(ctx context.Context) (E, error) {
 	return s.server, nil
 }
 
-// leave stops the server when its last user leaves.
-func (s *sharedServer[E]) leave(ctx context.Context) error {
+// release stops the server when its last user leaves.
+func (s *sharedServer[E]) release(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.users--; s.users > 0 {

@@ -28,7 +28,7 @@ func TestSharedServer(t *testing.T) {
 	}}
 	var ts []conformance.Target
 	for n := range 3 {
-		ts = append(ts, s.runs(conformance.Target{Name: fmt.Sprint(n)}, func(context.Context, made) (*conformance.Instance, error) {
+		ts = append(ts, s.attachTarget(conformance.Target{Name: fmt.Sprint(n)}, func(context.Context, made) (*conformance.Instance, error) {
 			if n == 2 {
 				return nil, errors.New("no")
 			}
@@ -72,7 +72,7 @@ func TestSharedServerThatDoesNotStart(t *testing.T) {
 		return made{}, fmt.Errorf("%w: install it", servers.ErrNotInstalled)
 	}}
 	for range 2 {
-		target := s.runs(conformance.Target{}, nil)
+		target := s.attachTarget(conformance.Target{}, nil)
 		if _, err := target.Start(t.Context()); !errors.Is(err, conformance.ErrAbsent) || err.Error() != "install it" {
 			t.Errorf("%v", err)
 		}

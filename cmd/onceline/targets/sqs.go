@@ -43,31 +43,31 @@ func snsFIFOTarget() conformance.Target {
 
 // SQSStandard returns the target for the SQS emulator with standard queues.
 func SQSStandard() conformance.Target {
-	return clocked(sqsStandardTarget(),
+	return withManualClock(sqsStandardTarget(),
 		startModel(localstack.StartSQS), "", openSQS, oneName(""))
 }
 
 // SQSFIFO returns the target for the SQS emulator with FIFO queues.
 func SQSFIFO() conformance.Target {
-	return clocked(sqsFIFOTarget(),
+	return withManualClock(sqsFIFOTarget(),
 		startModel(localstack.StartSQS), "", openSQS, oneName(".fifo"))
 }
 
 // SQSFIFOGroups returns the target for the SQS emulator with high-throughput
 // FIFO queues, which deduplicate per key.
 func SQSFIFOGroups() conformance.Target {
-	return clocked(sqsFIFOGroupsTarget(), startModel(localstack.StartSQS), "?high-throughput=true", openSQS, oneName(".fifo"))
+	return withManualClock(sqsFIFOGroupsTarget(), startModel(localstack.StartSQS), "?high-throughput=true", openSQS, oneName(".fifo"))
 }
 
 // SNS returns the target for the SNS emulator, with standard topics and an SQS
 // queue for each group.
 func SNS() conformance.Target {
-	return clocked(snsTarget(), startSNS, "?fanout=sns&fifo=false", openSQS, oneName(""))
+	return withManualClock(snsTarget(), startSNS, "?fanout=sns&fifo=false", openSQS, oneName(""))
 }
 
 // SNSFIFO is like [SNS], with FIFO topics and queues.
 func SNSFIFO() conformance.Target {
-	return clocked(snsFIFOTarget(), startSNS, "?fanout=sns", openSQS, oneName(".fifo"))
+	return withManualClock(snsFIFOTarget(), startSNS, "?fanout=sns", openSQS, oneName(".fifo"))
 }
 
 func startSNS(ctx context.Context) (*localstack.Model, error) {
@@ -117,8 +117,8 @@ func sqsServer(by *sharedServer[*servers.Server], t conformance.Target, suffix, 
 	if by.name != "localstack" {
 		t.Soak, t.ProbeWithin = 200, 2*time.Minute
 	}
-	return by.runs(t, func(_ context.Context, e *servers.Server) (*conformance.Instance, error) {
-		i := network(e, query)
+	return by.attachTarget(t, func(_ context.Context, e *servers.Server) (*conformance.Instance, error) {
+		i := loopbackInstance(e, query)
 		i.Entity = oneName(suffix)
 		return i, nil
 	})

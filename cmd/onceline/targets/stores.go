@@ -18,12 +18,12 @@ import (
 // stores that need a server. Pass them to conformance.RunIfWorker.
 func Stores() []conformance.Store {
 	var none *storeServer
-	return slices.Concat(stores.Embedded(beside), stores.Redis(none.make), stores.Postgres(none.make), stores.MySQL(none.make))
+	return slices.Concat(stores.Embedded(startPipelineSource), stores.Redis(none.createStore), stores.Postgres(none.createStore), stores.MySQL(none.createStore))
 }
 
-// beside starts the source broker for a pipeline. than names the pipeline's
+// startPipelineSource starts the source broker for a pipeline. than names the pipeline's
 // destination broker, and the source is always a different product.
-func beside(ctx context.Context, than string) (*conformance.Instance, error) {
+func startPipelineSource(ctx context.Context, than string) (*conformance.Instance, error) {
 	if than == "kafka" {
 		return RabbitMQStream().Start(ctx)
 	}
@@ -43,9 +43,9 @@ type storeServer struct {
 	db      *servers.Database
 }
 
-// shared registers t as a user of the server. Once started, the server keeps
+// attachTarget registers t as a user of the server. Once started, the server keeps
 // running until t's instance is closed.
-func (s *storeServer) shared(t *conformance.Target) {
+func (s *storeServer) attachTarget(t *conformance.Target) {
 	start := t.Start
 	t.Start = func(ctx context.Context) (*conformance.Instance, error) {
 		i, err := start(ctx)
@@ -61,13 +61,13 @@ func (s *storeServer) shared(t *conformance.Target) {
 			if end != nil {
 				err = end(ctx)
 			}
-			return errors.Join(err, s.leave(ctx))
+			return errors.Join(err, s.release(ctx))
 		}
 		return i, nil
 	}
 }
 
-func (s *storeServer) leave(ctx context.Context) error {
+func (s *storeServer) release(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.targets--
@@ -85,18 +85,18 @@ const NoServer = "no database server is started for embedded targets: onceline v
 
 var errNoServer = errors.New(NoServer)
 
-// make implements Store.Make. It returns the server's URL with a unique store name in the
+// createStore implements Store.Make. It returns the server's URL with a unique store name in the
 // query.
-func (s *storeServer) make(ctx context.Context) (string, func() error, error) {
+func (s *storeServer) createStore(ctx context.Context) (string, func() error, error) {
 	if s == nil {
-		return "", nil, missing{errNoServer}
+		return "", nil, notInstalledError{errNoServer}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.db == nil {
 		db, err := s.start(ctx, s.options...)
 		if err != nil {
-			return "", nil, absent(err)
+			return "", nil, markAbsentIfNotInstalled(err)
 		}
 		if s.prepare != nil {
 			if err := s.prepare(ctx, db.URL()); err != nil {
@@ -108,5 +108,5 @@ func (s *storeServer) make(ctx context.Context) (string, func() error, error) {
 		s.db = db
 	}
 	name := "probe_" + strings.ToLower(rand.Text())
-	return join(s.db.URL(), "?"+url.Values{stores.NameParameter: {name}}.Encode()), nil, nil
+	return appendQuery(s.db.URL(), "?"+url.Values{stores.NameParameter: {name}}.Encode()), nil, nil
 }

@@ -36,8 +36,8 @@ func TestLocalStores(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			needServer(t, c.name)
 			target := Memory()
-			target.Private, target.Stores = nil, c.stores(c.server.make)
-			c.server.shared(&target)
+			target.Private, target.Stores = nil, c.stores(c.server.createStore)
+			c.server.attachTarget(&target)
 			r, err := conformance.Run(t.Context(), target, conformance.Options{Claims: c.claims})
 			if err != nil {
 				t.Fatal(err)
@@ -78,7 +78,7 @@ func TestLocalStoresLeaveTheZombieItsEffect(t *testing.T) {
 		}
 	}
 	server := &storeServer{start: servers.StartRedis}
-	address, _, err := server.make(ctx)
+	address, _, err := server.createStore(ctx)
 	must(err)
 	defer server.db.Close(context.Background())
 	admin, err := rueidis.NewClient(rueidis.MustParseURL(server.db.URL()))

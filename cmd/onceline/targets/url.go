@@ -22,7 +22,7 @@ import (
 // only if the broker listens on loopback without TLS, and its protocol has a fault proxy.
 // With TLS or another protocol, connections can only be frozen and cut.
 func ByURL(raw string) (conformance.Target, error) {
-	raw = canonical(raw)
+	raw = canonicalURL(raw)
 	scheme, _, ok := strings.Cut(raw, "://")
 	// A mem:// broker exists only inside one process, so it can't be external.
 	schemes := slices.DeleteFunc(broker.Schemes(), func(s string) bool { return s == "mem" })
@@ -45,7 +45,7 @@ func ByURL(raw string) (conformance.Target, error) {
 		}
 	}
 	t.Start = func(ctx context.Context) (*conformance.Instance, error) {
-		i, err := startElsewhere(ctx, t.Broker, raw)
+		i, err := connectExternal(ctx, t.Broker, raw)
 		if err != nil {
 			return nil, err
 		}
@@ -62,78 +62,78 @@ func ByURL(raw string) (conformance.Target, error) {
 // the probes' timeout, to ten times that duration.
 const longestHold = time.Minute
 
-// remote is the target for a URL, and its function for naming entities.
-type remote struct {
+// urlTarget is the target for a URL, and its function for naming entities.
+type urlTarget struct {
 	conformance.Target
 	entity func(name string) broker.Entity
 }
 
 // targetOf returns the target for a scheme. The URL's parameters select which of the
 // adapter's boundaries applies.
-func targetOf(scheme, raw string) (remote, error) {
-	is := func(name, value string) bool { return parameter(raw, name) == value }
+func targetOf(scheme, raw string) (urlTarget, error) {
+	is := func(name, value string) bool { return queryParameter(raw, name) == value }
 	set := func(name string, to bool) bool { // accepts the same spellings as the adapters
-		v, err := strconv.ParseBool(parameter(raw, name))
+		v, err := strconv.ParseBool(queryParameter(raw, name))
 		return err == nil && v == to
 	}
 	switch scheme {
 	case "sqs":
 		switch {
 		case is("fanout", "sns") && set("high-throughput", true):
-			return remote{}, broker.Errorf(broker.ErrUnsupported, nil, "the suite can't test fanout=sns with high-throughput=true, because no boundary is declared for that combination; remove one of the two from the URL")
+			return urlTarget{}, broker.Errorf(broker.ErrUnsupported, nil, "the suite can't test fanout=sns with high-throughput=true, because no boundary is declared for that combination; remove one of the two from the URL")
 		case is("fanout", "sns") && set("fifo", true):
-			return remote{named(snsFIFOTarget(), 4*time.Second, 0), oneName(".fifo")}, nil
+			return urlTarget{configureForURL(snsFIFOTarget(), 4*time.Second, 0), oneName(".fifo")}, nil
 		case is("fanout", "sns"):
-			return remote{named(snsTarget(), 4*time.Second, 0), oneName("")}, nil
+			return urlTarget{configureForURL(snsTarget(), 4*time.Second, 0), oneName("")}, nil
 		case set("fifo", true) && set("high-throughput", true):
-			return remote{named(sqsFIFOGroupsTarget(), 4*time.Second, 0), oneName(".fifo")}, nil
+			return urlTarget{configureForURL(sqsFIFOGroupsTarget(), 4*time.Second, 0), oneName(".fifo")}, nil
 		case set("fifo", true):
-			return remote{named(sqsFIFOTarget(), 4*time.Second, 0), oneName(".fifo")}, nil
+			return urlTarget{configureForURL(sqsFIFOTarget(), 4*time.Second, 0), oneName(".fifo")}, nil
 		}
-		return remote{named(sqsStandardTarget(), 4*time.Second, 0), oneName("")}, nil
+		return urlTarget{configureForURL(sqsStandardTarget(), 4*time.Second, 0), oneName("")}, nil
 	case "pubsub":
 		switch {
 		case set("exactly-once", true) && set("ordered", true):
-			return remote{named(pubsubOrderedTarget(), 10*time.Second, 0), ordered}, nil
+			return urlTarget{configureForURL(pubsubOrderedTarget(), 10*time.Second, 0), orderedEntity}, nil
 		case set("exactly-once", true):
-			return remote{named(pubsubExactlyOnceTarget(), 10*time.Second, 0), oneName("")}, nil
+			return urlTarget{configureForURL(pubsubExactlyOnceTarget(), 10*time.Second, 0), oneName("")}, nil
 		}
-		return remote{named(pubsubTarget(), 10*time.Second, 0), oneName("")}, nil
+		return urlTarget{configureForURL(pubsubTarget(), 10*time.Second, 0), oneName("")}, nil
 	case "servicebus":
 		if set("duplicate-detection", false) {
-			return remote{}, fmt.Errorf("target: %w: the suite tests Service Bus only with duplicate detection on; remove duplicate-detection=false from the URL", broker.ErrInvalid)
+			return urlTarget{}, fmt.Errorf("target: %w: the suite tests Service Bus only with duplicate detection on; remove duplicate-detection=false from the URL", broker.ErrInvalid)
 		}
 		if set("sessions", true) {
-			return remote{named(serviceBusSessionsTarget(), 5*time.Second, 20*time.Second), oneName("")}, nil
+			return urlTarget{configureForURL(serviceBusSessionsTarget(), 5*time.Second, 20*time.Second), oneName("")}, nil
 		}
-		return remote{named(serviceBusQueueTarget(), 5*time.Second, 20*time.Second), oneName("")}, nil
+		return urlTarget{configureForURL(serviceBusQueueTarget(), 5*time.Second, 20*time.Second), oneName("")}, nil
 	case "rabbitmq", "rabbitmq+tls":
 		switch {
 		case is("queue", "classic"):
-			return remote{rabbitByURL(named(rabbitMQClassicTarget(), 0, 0), raw), twoNames("/")}, nil
+			return urlTarget{rabbitByURL(configureForURL(rabbitMQClassicTarget(), 0, 0), raw), twoNames("/")}, nil
 		case is("queue", "stream"):
-			return remote{rabbitByURL(named(rabbitMQStreamTarget(), 0, 0), raw), twoNames("/")}, nil
+			return urlTarget{rabbitByURL(configureForURL(rabbitMQStreamTarget(), 0, 0), raw), twoNames("/")}, nil
 		}
-		return remote{rabbitByURL(named(rabbitMQQuorumTarget(), rabbitShortestLease, 0), raw), twoNames("/")}, nil
+		return urlTarget{rabbitByURL(configureForURL(rabbitMQQuorumTarget(), rabbitShortestLease, 0), raw), twoNames("/")}, nil
 	case "nats", "nats+tls":
 		t := natsTarget("nats-url")
 		t.Boundary = natsBoundary(raw)
-		return remote{t, nil}, nil
+		return urlTarget{t, nil}, nil
 	case "kafka":
 		if is("mode", "share") {
-			return remote{kafkaShareTarget("kafka-share-url"), nil}, nil
+			return urlTarget{kafkaShareTarget("kafka-share-url"), nil}, nil
 		}
 		t := kafkaGroupTarget("kafka-group-url")
-		t.Session = duration(raw, "session", kafkaDefaultSession)
-		return remote{t, nil}, nil
+		t.Session = durationParameter(raw, "session", kafkaDefaultSession)
+		return urlTarget{t, nil}, nil
 	}
-	return remote{}, fmt.Errorf("target: %w: the suite has no target for the URL scheme %q", broker.ErrInvalid, scheme)
+	return urlTarget{}, fmt.Errorf("target: %w: the suite has no target for the URL scheme %q", broker.ErrInvalid, scheme)
 }
 
-// named returns t, set up for a broker that is given by URL. lease and window
+// configureForURL returns t, set up for a broker that is given by URL. lease and window
 // are the lease and the dedup window to use, for which the suite waits in real
 // time. Zero means that the broker has none, or that it is too long to wait for.
-func named(t conformance.Target, lease, window time.Duration) conformance.Target {
+func configureForURL(t conformance.Target, lease, window time.Duration) conformance.Target {
 	t.Name += "-url"
 	t.Lease, t.WishLease, t.Window, t.Patience = lease, lease > 0, window, 2*time.Second
 	return t
@@ -152,12 +152,12 @@ const (
 // queue can have its own. From 4.3 classic queues have none.
 func rabbitByURL(t conformance.Target, raw string) conformance.Target {
 	if t.Session > 0 {
-		t.Session = rabbitSession / time.Second * duration(raw, "heartbeat", rabbitDefaultBeat)
+		t.Session = rabbitSession / time.Second * durationParameter(raw, "heartbeat", rabbitDefaultBeat)
 	}
 	if t.Exclusive { // a stream
 		return t
 	}
-	ofNodes := duration(raw, "consumer-timeout", rabbitDefaultLease)
+	ofNodes := durationParameter(raw, "consumer-timeout", rabbitDefaultLease)
 	t.Fit = func(t *conformance.Target, found *conformance.Instance) {
 		release := found.Versions["rabbitmq"]
 		switch {
@@ -171,18 +171,18 @@ func rabbitByURL(t conformance.Target, raw string) conformance.Target {
 	return t
 }
 
-// duration returns the value of the named duration parameter in a URL. If the
+// durationParameter returns the value of the named duration parameter in a URL. If the
 // parameter is missing or invalid, it returns the default, otherwise.
-func duration(raw, name string, otherwise time.Duration) time.Duration {
-	if d, err := time.ParseDuration(parameter(raw, name)); err == nil && d > 0 {
+func durationParameter(raw, name string, otherwise time.Duration) time.Duration {
+	if d, err := time.ParseDuration(queryParameter(raw, name)); err == nil && d > 0 {
 		return d
 	}
 	return otherwise
 }
 
-// parameter returns the value of a URL's query parameter. Unlike url.Parse, it
+// queryParameter returns the value of a URL's query parameter. Unlike url.Parse, it
 // accepts any list of hosts.
-func parameter(raw, name string) string {
+func queryParameter(raw, name string) string {
 	_, query, _ := strings.Cut(raw, "?")
 	v, err := url.ParseQuery(query)
 	if err != nil {
@@ -191,18 +191,18 @@ func parameter(raw, name string) string {
 	return v.Get(name)
 }
 
-// canonical rewrites the schemes amqp and amqps to rabbitmq and rabbitmq+tls. It
+// canonicalURL rewrites the schemes amqp and amqps to rabbitmq and rabbitmq+tls. It
 // also adds fifo=false to an SNS URL that doesn't choose a topic type. Otherwise
 // a probe with an ordered entity would create a FIFO topic, which has a
 // different boundary.
-func canonical(raw string) string {
+func canonicalURL(raw string) string {
 	switch scheme, rest, _ := strings.Cut(raw, "://"); scheme {
 	case "amqp":
 		return "rabbitmq://" + rest
 	case "amqps":
 		return "rabbitmq+tls://" + rest
 	case "sqs":
-		if parameter(raw, "fanout") == "sns" && parameter(raw, "fifo") == "" && parameter(raw, "high-throughput") == "" {
+		if queryParameter(raw, "fanout") == "sns" && queryParameter(raw, "fifo") == "" && queryParameter(raw, "high-throughput") == "" {
 			return raw + "&fifo=false"
 		}
 	}

@@ -22,7 +22,7 @@ import (
 func (m *mover) awaitBacklog(ctx context.Context) error {
 	lastArrival := time.Now()
 	for first := true; ctx.Err() == nil; first = false {
-		left := inspect.LeftInGroup(ctx, m.fromConn, m.f.source())
+		left := inspect.LeftInGroup(ctx, m.fromConn, m.f.sourceEntity())
 		if ctx.Err() != nil {
 			break
 		}
@@ -83,7 +83,7 @@ func (m *mover) requiredLeftovers(ctx context.Context, strict bool) (required []
 	if ctx.Err() != nil {
 		return []inspect.Leftover{*m.left}
 	}
-	source, own := m.f.source(), *m.left
+	source, own := m.f.sourceEntity(), *m.left
 	if own.Unconfirmed() {
 		// RabbitMQ can't count the messages in flight, but there are none without a consumer.
 		closing, cancel := context.WithTimeout(ctx, cli.CloseTimeout)

@@ -48,7 +48,7 @@ func (m *mover) run(ctx context.Context, together bool) error {
 		to = pub
 		m.closeLater("the outbox", end)
 	}
-	o := m.f.options(together, hook)
+	o := m.f.engineOptions(together, hook)
 	if m.box != nil {
 		o.Window = 0 // the relay enforces the dedup window
 	}

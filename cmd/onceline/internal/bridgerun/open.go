@@ -81,11 +81,11 @@ func (f *Options) open(ctx context.Context, log *cli.Writer) (*resources, error)
 		return c, nil
 	}
 	if f.To != "" {
-		c, err := side("--to", f.To, f.target())
+		c, err := side("--to", f.To, f.destinationEntity())
 		if err != nil {
 			return s, err
 		}
-		if s.far, err = c.OpenPublisher(ctx, f.Topic, broker.AssumeSettings(f.target())); err != nil {
+		if s.far, err = c.OpenPublisher(ctx, f.Topic, broker.AssumeSettings(f.destinationEntity())); err != nil {
 			return s, cli.Classify(fmt.Errorf("--to: %w", err))
 		}
 		s.farConn = c
@@ -104,12 +104,12 @@ func (f *Options) open(ctx context.Context, log *cli.Writer) (*resources, error)
 			return s, cli.Failed(err)
 		}
 	}
-	c, err := side("--from", f.From, f.source())
+	c, err := side("--from", f.From, f.sourceEntity())
 	if err != nil {
 		return s, err
 	}
 	s.fromConn = c
-	if s.rcv, err = broker.Subscribe(ctx, c, f.source(), f.IDs.ReceiverOptions(f.From)...); err != nil {
+	if s.rcv, err = broker.Subscribe(ctx, c, f.sourceEntity(), f.IDs.ReceiverOptions(f.From)...); err != nil {
 		return s, cli.Classify(fmt.Errorf("--from: %w", err))
 	}
 	s.closeLater("--from", s.rcv.Close) // commits the settled messages, and releases the rest
@@ -120,11 +120,11 @@ func (f *Options) open(ctx context.Context, log *cli.Writer) (*resources, error)
 func (f *Options) checkGuarantee(ctx context.Context, s *resources, log *cli.Writer) (bridge.Promise, error) {
 	p := bridge.Pairing{Inbox: s.box != nil, Stays: s.far == nil}
 	var err error
-	if p.From, err = declaredBoundary(ctx, f.From, s.fromConn, f.source()); err != nil {
+	if p.From, err = declaredBoundary(ctx, f.From, s.fromConn, f.sourceEntity()); err != nil {
 		return bridge.Promise{}, err
 	}
 	if s.far != nil {
-		if p.To, err = declaredBoundary(ctx, f.To, s.farConn, f.target()); err != nil {
+		if p.To, err = declaredBoundary(ctx, f.To, s.farConn, f.destinationEntity()); err != nil {
 			return bridge.Promise{}, err
 		}
 		if p.Window = f.Window; p.Window == 0 {

@@ -114,10 +114,10 @@ func (f *Options) fillDefaults() {
 		f.Transactor = "onceline " + f.Name
 	}
 	if f.FromPlace == "" {
-		f.FromPlace = placeOf(f.From, cmp.Or(f.FromTopic, f.Subscription))
+		f.FromPlace = bridgePathEntry(f.From, cmp.Or(f.FromTopic, f.Subscription))
 	}
 	if f.ToPlace == "" {
-		if f.ToPlace = placeOf(f.To, f.Topic); f.To == "" {
+		if f.ToPlace = bridgePathEntry(f.To, f.Topic); f.To == "" {
 			f.ToPlace = "outbox/" + f.Name
 		}
 	}
@@ -135,9 +135,9 @@ func IdleTime(url string) time.Duration {
 	return 5 * time.Second
 }
 
-// placeOf returns a topic's name in the bridge-path header: the broker's URL without credentials
+// bridgePathEntry returns a topic's name in the bridge-path header: the broker's URL without credentials
 // or parameters, followed by the topic.
-func placeOf(raw, topic string) string {
+func bridgePathEntry(raw, topic string) string {
 	scheme, rest, _ := strings.Cut(raw, "://")
 	if i := strings.IndexAny(rest, "?#"); i >= 0 {
 		rest = rest[:i]
@@ -145,8 +145,8 @@ func placeOf(raw, topic string) string {
 	return scheme + "://" + strings.TrimSuffix(rest[strings.LastIndexByte(rest, '@')+1:], "/") + "/" + topic
 }
 
-// options converts the flags to the engine's options.
-func (f *Options) options(together bool, hook func(error)) bridge.Options {
+// engineOptions converts the flags to the engine's options.
+func (f *Options) engineOptions(together bool, hook func(error)) bridge.Options {
 	o := bridge.Options{Batch: f.Batch, Lanes: f.Lanes, InFlight: f.InFlight, Together: together && !f.Apart,
 		Window: f.Window, Late: policies[f.Late], Refused: policies[f.Refused], From: f.FromPlace, To: f.ToPlace, Hops: f.Hops,
 		HoldOff: f.HoldOff, Count: f.Count, Patience: f.Patience, PublishTimeout: f.Timeout, StopTimeout: f.Within, ErrorHook: hook}
@@ -159,12 +159,12 @@ func (f *Options) options(together bool, hook func(error)) bridge.Options {
 	return o
 }
 
-// source and target return the entities that --ensure creates.
-func (f *Options) source() broker.Entity {
+// sourceEntity and target return the entities that --ensure creates.
+func (f *Options) sourceEntity() broker.Entity {
 	return broker.Entity{Topic: f.FromTopic, Group: f.Group, Subscription: f.Subscription, DeadLetter: f.DeadLetter, Lease: f.Lease, Ordered: f.Ordered}
 }
 
-func (f *Options) target() broker.Entity {
+func (f *Options) destinationEntity() broker.Entity {
 	return broker.Entity{Topic: f.Topic, Window: f.Window, FanOut: f.FanOut}
 }
 

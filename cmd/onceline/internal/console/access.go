@@ -101,5 +101,5 @@ func (c *Console) signIn(r *request) error {
 
 func (c *Console) renderSignIn(w http.ResponseWriter, wrongToken bool) {
 	w.Header().Set("WWW-Authenticate", "Bearer")
-	c.execute(w, http.StatusUnauthorized, "sign-in", page{Title: "Sign in", Data: wrongToken})
+	c.executeTemplate(w, http.StatusUnauthorized, "sign-in", page{Title: "Sign in", Data: wrongToken})
 }

@@ -162,14 +162,14 @@ type request struct {
 	source *source // the broker that the request names, or the first one; nil if there is none
 }
 
-// refusal is an error with the HTTP status of its page.
-type refusal struct {
+// statusError is an error with the HTTP status of its page.
+type statusError struct {
 	status int
 	error
 }
 
-func refuse(status int, format string, args ...any) error {
-	return refusal{status, fmt.Errorf(format, args...)}
+func statusErrorf(status int, format string, args ...any) error {
+	return statusError{status, fmt.Errorf(format, args...)}
 }
 
 func (c *Console) handle(pattern string, serve func(*request) error) {
@@ -181,7 +181,7 @@ func (c *Console) handle(pattern string, serve func(*request) error) {
 		}
 		if err != nil {
 			status := http.StatusBadGateway
-			if refused, ok := errors.AsType[refusal](err); ok {
+			if refused, ok := errors.AsType[statusError](err); ok {
 				status = refused.status
 			}
 			c.render(r, status, "error", "", c.errorText(err))
@@ -193,7 +193,7 @@ func (c *Console) handle(pattern string, serve func(*request) error) {
 func (c *Console) handleChange(pattern string, serve func(*request) error) {
 	c.handle(pattern, func(r *request) error {
 		if !c.o.AllowChanges {
-			return refuse(http.StatusForbidden, "This console is read-only. Start it with --allow-changes to make changes.")
+			return statusErrorf(http.StatusForbidden, "This console is read-only. Start it with --allow-changes to make changes.")
 		}
 		return serve(r)
 	})
@@ -203,7 +203,7 @@ func (c *Console) handleChange(pattern string, serve func(*request) error) {
 func (c *Console) parse(r *request) error {
 	r.Body = http.MaxBytesReader(r.w, r.Body, maxForm)
 	if err := r.ParseForm(); err != nil {
-		return refuse(http.StatusBadRequest, "The request is malformed, or larger than %d MiB.", maxForm>>20)
+		return statusErrorf(http.StatusBadRequest, "The request is malformed, or larger than %d MiB.", maxForm>>20)
 	}
 	name := r.Form.Get("broker")
 	for _, s := range c.sources {
@@ -213,7 +213,7 @@ func (c *Console) parse(r *request) error {
 		}
 	}
 	if name != "" {
-		return refuse(http.StatusNotFound, "This console has no such broker.")
+		return statusErrorf(http.StatusNotFound, "This console has no such broker.")
 	}
 	return nil
 }
@@ -245,7 +245,7 @@ func (r *request) redirect(page string, parameters ...string) error {
 
 // logf logs an action of the client at the given address.
 func (c *Console) logf(client, format string, args ...any) {
-	c.o.Log(fmt.Sprintf("%s console %s: %s", time.Now().UTC().Format(time.RFC3339), client, c.line(fmt.Sprintf(format, args...), maxError)))
+	c.o.Log(fmt.Sprintf("%s console %s: %s", time.Now().UTC().Format(time.RFC3339), client, c.sanitizeLine(fmt.Sprintf(format, args...), maxError)))
 }
 
 // notices keeps the results of the latest changes for the pages that follow them. A URL has

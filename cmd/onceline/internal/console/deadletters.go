@@ -18,7 +18,7 @@ type deadLettersPage struct {
 	ScanWarning string
 	Depth       row
 	Running     *job
-	outcome
+	jobResult
 	Reason *reasonGroup // the group whose messages are shown
 }
 
@@ -33,9 +33,9 @@ func (r *request) deadLetterEntity(ctx context.Context) (broker.Entity, error) {
 	case ok:
 		return e, nil
 	case inv.Pending || inv.Error != "":
-		return broker.Entity{}, refuse(http.StatusServiceUnavailable, "The broker has not listed its topics. %s", cmp.Or(inv.Error, "Reload the page to try again."))
+		return broker.Entity{}, statusErrorf(http.StatusServiceUnavailable, "The broker has not listed its topics. %s", cmp.Or(inv.Error, "Reload the page to try again."))
 	}
-	return broker.Entity{}, refuse(http.StatusNotFound, "The console knows no dead-letter topic of this name. If the broker doesn't list it, name it with --dead-letter.")
+	return broker.Entity{}, statusErrorf(http.StatusNotFound, "The console knows no dead-letter topic of this name. If the broker doesn't list it, name it with --dead-letter.")
 }
 
 // showDeadLetters shows the latest scan of an entity, or else all dead-letter entities. It never
@@ -56,7 +56,7 @@ func (c *Console) showDeadLetters(r *request) error {
 	}
 	if j := r.source.jobOf(p.From); j != nil {
 		if j.wait(ctx); j.finished() {
-			p.outcome = j.outcome
+			p.jobResult = j.outcome
 		} else {
 			p.Running = j
 		}
@@ -81,21 +81,21 @@ func (c *Console) startScan(r *request) error {
 	name, search := entityName(from), strings.TrimSpace(r.Form.Get("search"))
 	limit, err := strconv.ParseInt(cmp.Or(r.Form.Get("limit"), "1000"), 10, 64)
 	if err != nil || limit < 0 || len(search) > maxReason {
-		return refuse(http.StatusBadRequest, "The limit must be a number of messages, or 0 for all. The search text can have %d bytes.", maxReason)
+		return statusErrorf(http.StatusBadRequest, "The limit must be a number of messages, or 0 for all. The search text can have %d bytes.", maxReason)
 	}
 	note := ""
 	if warning := r.source.sideEffects().Scan; warning != "" {
 		if !c.o.AllowChanges && !r.Form.Has("consent") {
-			return refuse(http.StatusForbidden, "This console is read-only, so this scan needs your consent. %s", warning)
+			return statusErrorf(http.StatusForbidden, "This console is read-only, so this scan needs your consent. %s", warning)
 		}
 		note = ", which republishes the messages if it is a quorum queue"
 	}
-	err = r.source.startJob(name, "Scanning", r.source.jobOf(name), func(ctx context.Context, conn broker.Conn, progress func(int64)) outcome {
+	err = r.source.startJob(name, "Scanning", r.source.jobOf(name), func(ctx context.Context, conn broker.Conn, progress func(int64)) jobResult {
 		l, err := c.scan(ctx, conn, from, search, limit, progress)
 		if err != nil {
-			return outcome{Problems: []string{"The messages can't be listed: " + c.errorText(err)}}
+			return jobResult{Problems: []string{"The messages can't be listed: " + c.errorText(err)}}
 		}
-		return outcome{Listing: l}
+		return jobResult{Listing: l}
 	})
 	if err != nil {
 		return err

@@ -97,12 +97,12 @@ func (c *Console) publish(r *request) error {
 		}
 		return receipts[0].Verdict.String(), receipts[0].Err
 	})
-	c.logf(r.RemoteAddr, "%s: publish %q to %q: %s", r.source.Name, c.line(m.ID, maxName), topic, cmp.Or(c.errorText(err), verdict))
+	c.logf(r.RemoteAddr, "%s: publish %q to %q: %s", r.source.Name, c.sanitizeLine(m.ID, maxName), topic, cmp.Or(c.errorText(err), verdict))
 	if err != nil {
 		r.Form.Set("id", m.ID) // a retry must have the same ID
 		return c.renderPublish(r, err)
 	}
-	result := c.line(fmt.Sprintf("Published %s to %s: %s.", m.ID, topic, verdict), maxReason)
+	result := c.sanitizeLine(fmt.Sprintf("Published %s to %s: %s.", m.ID, topic, verdict), maxReason)
 	return r.redirect("publish", "topic", topic, "done", c.notices.add(result))
 }
 
@@ -126,7 +126,7 @@ func (c *Console) changeFaults(r *request) error {
 	if r.Form.Has("remove") {
 		id, err := strconv.Atoi(r.Form.Get("remove"))
 		if err != nil {
-			return refuse(http.StatusBadRequest, "The fault's ID is not a number.")
+			return statusErrorf(http.StatusBadRequest, "The fault's ID is not a number.")
 		}
 		if err := c.o.Faults.Remove(ctx, r.source.Name, id); err != nil {
 			return c.renderFaults(r, err)

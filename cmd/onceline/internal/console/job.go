@@ -25,18 +25,18 @@ type job struct {
 	scanned atomic.Int64
 	stop    context.CancelCauseFunc
 	done    chan struct{}
-	outcome outcome // set before done is closed
+	outcome jobResult // set before done is closed
 }
 
-// outcome is the result of a job.
-type outcome struct {
+// jobResult is the result of a job.
+type jobResult struct {
 	Listing  *listing // nil if the scan failed or the listing is no longer valid
 	Success  string
 	Problems []string
 }
 
-// work does a job. It calls progress with the number of messages that it has read.
-type work func(ctx context.Context, conn broker.Conn, progress func(scanned int64)) outcome
+// jobFunc does a job. It calls progress with the number of messages that it has read.
+type jobFunc func(ctx context.Context, conn broker.Conn, progress func(scanned int64)) jobResult
 
 var (
 	errStopped = errors.New("stopped on request")
@@ -78,14 +78,14 @@ func (s *source) jobOf(name string) *job {
 }
 
 // startJob starts a job in place of previous, which must still be the entity's latest job.
-func (s *source) startJob(name, title string, previous *job, do work) error {
+func (s *source) startJob(name, title string, previous *job, do jobFunc) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.jobs[name] != previous || previous != nil && !previous.finished() {
-		return refuse(http.StatusConflict, "Another scan or change of these dead letters is in progress. Nothing was started.")
+		return statusErrorf(http.StatusConflict, "Another scan or change of these dead letters is in progress. Nothing was started.")
 	}
 	if previous == nil && len(s.jobs) == maxJobs && !s.forgetOldestJobLocked() {
-		return refuse(http.StatusConflict, "%d scans or changes are in progress on this broker. Wait for one, or stop it.", maxJobs)
+		return statusErrorf(http.StatusConflict, "%d scans or changes are in progress on this broker. Wait for one, or stop it.", maxJobs)
 	}
 	ctx, stop := context.WithCancelCause(s.console.ctx)
 	j := &job{Title: title, started: time.Now(), stop: stop, done: make(chan struct{})}

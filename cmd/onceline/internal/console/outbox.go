@@ -68,7 +68,7 @@ func (c *Console) readOutboxPage(ctx context.Context, r *request) (outboxPage, e
 	p := outboxPage{Topic: r.Form.Get("topic"), Status: r.Form.Get("status"), After: r.Form.Get("after"), Statuses: []string{"waiting", "delayed", "held", "parked"}}
 	after, err := strconv.ParseInt(p.After, 10, 64)
 	if err != nil && p.After != "" || p.Status != "" && !slices.Contains(p.Statuses, p.Status) {
-		return p, refuse(http.StatusBadRequest, "The status must be waiting, delayed, held or parked, and after must be a row number.")
+		return p, statusErrorf(http.StatusBadRequest, "The status must be waiting, delayed, held or parked, and after must be a row number.")
 	}
 	p.Rows, err = c.o.Outbox.ListOutbox(ctx, dedup.OutboxQuery{Topic: p.Topic, Status: dedup.RowStatus(p.Status), After: after, Limit: outboxPageSize + 1})
 	if len(p.Rows) > outboxPageSize {
@@ -77,7 +77,7 @@ func (c *Console) readOutboxPage(ctx context.Context, r *request) (outboxPage, e
 	}
 	for i := range p.Rows {
 		e := &p.Rows[i]
-		e.ID, e.Key, e.Reason = c.line(e.ID, maxName), c.line(e.Key, maxName), c.line(e.Reason, maxReason)
+		e.ID, e.Key, e.Reason = c.sanitizeLine(e.ID, maxName), c.sanitizeLine(e.Key, maxName), c.sanitizeLine(e.Reason, maxReason)
 	}
 	p.HasStopped = slices.ContainsFunc(p.Rows, isStopped)
 	return p, err
@@ -98,12 +98,12 @@ func (c *Console) changeOutbox(r *request) error {
 	for _, text := range r.Form["row"] {
 		seq, err := strconv.ParseInt(text, 10, 64)
 		if err != nil {
-			return refuse(http.StatusBadRequest, "A selected row is not a number.")
+			return statusErrorf(http.StatusBadRequest, "A selected row is not a number.")
 		}
 		seqs = append(seqs, seq)
 	}
 	if action != "release" && action != "drop" || len(seqs) == 0 || len(seqs) > outboxPageSize {
-		return refuse(http.StatusBadRequest, "Select 1 to %d rows, then choose Release or Drop.", outboxPageSize)
+		return statusErrorf(http.StatusBadRequest, "Select 1 to %d rows, then choose Release or Drop.", outboxPageSize)
 	}
 	p, err := c.readOutboxPage(ctx, r)
 	if err != nil {
@@ -112,7 +112,7 @@ func (c *Console) changeOutbox(r *request) error {
 	p.Action = action
 	p.Rows = slices.DeleteFunc(p.Rows, func(e dedup.OutboxEntry) bool { return !isStopped(e) || !slices.Contains(seqs, e.Seq) })
 	if len(p.Rows) != len(seqs) {
-		return refuse(http.StatusConflict, "The list has changed since you selected these rows, so nothing was done. Open the list again.")
+		return statusErrorf(http.StatusConflict, "The list has changed since you selected these rows, so nothing was done. Open the list again.")
 	}
 	if r.Form.Get("confirmed") == "" {
 		c.render(r, http.StatusOK, "confirm-outbox", outboxTitle, p)

@@ -54,7 +54,7 @@ func (s *source) startTable(entities []broker.Entity, filter string) func(contex
 		return !strings.Contains(strings.ToLower(e.Topic+" "+entityName(e)), strings.ToLower(filter))
 	})
 	t := table{Total: len(entities)}
-	gauges := s.measure(entities[:min(len(entities), maxRows)])
+	gauges := s.startBacklogQueries(entities[:min(len(entities), maxRows)])
 	return func(ctx context.Context) table {
 		for i, g := range gauges {
 			e := entities[i]

@@ -54,7 +54,7 @@ func (p page) Link(name string, parameters ...string) string {
 func (c *Console) render(r *request, status int, name, title string, data any) {
 	p := page{Title: title, Notice: c.notices.find(r.Form.Get("done")), CanChange: c.o.AllowChanges, Data: data, request: r}
 	if !c.isSignedIn(r.Request) {
-		c.execute(r.w, status, name, p)
+		c.executeTemplate(r.w, status, name, p)
 		return
 	}
 	current := ""
@@ -83,10 +83,10 @@ func (c *Console) render(r *request, status int, name, title string, data any) {
 			p.Brokers = append(p.Brokers, tab{s.Name, r.link(current, "broker", s.Name), s == r.source})
 		}
 	}
-	c.execute(r.w, status, name, p)
+	c.executeTemplate(r.w, status, name, p)
 }
 
-func (c *Console) execute(w http.ResponseWriter, status int, name string, p page) {
+func (c *Console) executeTemplate(w http.ResponseWriter, status int, name string, p page) {
 	var out bytes.Buffer
 	if err := templates().ExecuteTemplate(&out, name, p); err != nil {
 		http.Error(w, c.errorText(err), http.StatusInternalServerError)

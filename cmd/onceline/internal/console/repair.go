@@ -37,7 +37,7 @@ func (p *repair) Warning() string { return p.source.sideEffects().Removal }
 
 // ShownDestination returns the destination of m for a page.
 func (p *repair) ShownDestination(m *message) string {
-	return p.source.console.line(p.destination(m), maxTopic)
+	return p.source.console.sanitizeLine(p.destination(m), maxTopic)
 }
 
 // destination returns the topic to which m is redriven, or "" for a delete.
@@ -61,7 +61,7 @@ func (c *Console) changeDeadLetters(r *request) error {
 		source: r.source, entity: from, client: r.RemoteAddr}
 	title := map[string]string{"redrive": "Redriving", "delete": "Deleting"}[p.Action]
 	if title == "" || len(r.Form["message"]) == 0 {
-		return refuse(http.StatusBadRequest, "Select at least one message, then choose Redrive or Delete.")
+		return statusErrorf(http.StatusBadRequest, "Select at least one message, then choose Redrive or Delete.")
 	}
 	current := false
 	previous := r.source.jobOf(p.From)
@@ -71,7 +71,7 @@ func (c *Console) changeDeadLetters(r *request) error {
 		}
 	}
 	if !current {
-		return refuse(http.StatusConflict, "The list has changed since you selected these messages, so nothing was done. Open the list again.")
+		return statusErrorf(http.StatusConflict, "The list has changed since you selected these messages, so nothing was done. Open the list again.")
 	}
 	if r.Form.Get("confirmed") == "" || p.NeedsTopic() && p.Topic == "" {
 		c.render(r, http.StatusOK, "confirm-dead-letters", deadLettersTitle, p)
@@ -84,9 +84,9 @@ func (c *Console) changeDeadLetters(r *request) error {
 }
 
 // run applies the change with one pass over the dead letters for each destination.
-func (p *repair) run(ctx context.Context, conn broker.Conn, progress func(int64)) (o outcome) {
+func (p *repair) run(ctx context.Context, conn broker.Conn, progress func(int64)) (o jobResult) {
 	c := p.source.console
-	defer p.source.remeasure(p.entity)
+	defer p.source.refreshBacklog(p.entity)
 	byTopic := map[string][]*message{}
 	for _, m := range p.Messages {
 		byTopic[p.destination(m)] = append(byTopic[p.destination(m)], m)

@@ -82,8 +82,8 @@ func fingerprintOf(m *broker.DeadLetteredMessage) fingerprint {
 }
 
 func (c *Console) describeMessage(m *broker.DeadLetteredMessage, number int) *message {
-	d := &message{Number: number, ID: c.line(m.ID, maxName), Key: c.line(m.Key, maxName), Reason: c.line(m.Reason, maxError),
-		Source: c.line(m.Source, maxName), SourceTopic: c.line(m.SourceTopic, maxTopic), Attempts: m.Attempts,
+	d := &message{Number: number, ID: c.sanitizeLine(m.ID, maxName), Key: c.sanitizeLine(m.Key, maxName), Reason: c.sanitizeLine(m.Reason, maxError),
+		Source: c.sanitizeLine(m.Source, maxName), SourceTopic: c.sanitizeLine(m.SourceTopic, maxTopic), Attempts: m.Attempts,
 		Time: m.Time, FailedAt: m.FailedAt, Body: c.describeBody(m.Body), fingerprint: fingerprintOf(m)}
 	if len(m.SourceTopic) <= maxTopic {
 		d.destination = strings.Clone(m.SourceTopic)
@@ -94,7 +94,7 @@ func (c *Console) describeMessage(m *broker.DeadLetteredMessage, number int) *me
 			d.MoreHeaders++
 			continue
 		}
-		h = broker.Header{Key: c.line(h.Key, maxName), Value: c.line(h.Value, maxReason)}
+		h = broker.Header{Key: c.sanitizeLine(h.Key, maxName), Value: c.sanitizeLine(h.Value, maxReason)}
 		if secretHeader.MatchString(h.Key) {
 			h.Value = hidden
 		}
@@ -151,14 +151,14 @@ func (c *Console) groupOf(l *listing, indexes map[string]int, reason string) *re
 	switch {
 	case !found && len(l.Reasons) < maxReasons:
 		i, indexes[pattern] = len(l.Reasons), len(l.Reasons)
-		l.Reasons = append(l.Reasons, reasonGroup{Key: fmt.Sprint(i), Title: cmp.Or(c.line(reason, maxReason), "(no reason)"), firstReason: strings.Clone(reason)})
+		l.Reasons = append(l.Reasons, reasonGroup{Key: fmt.Sprint(i), Title: cmp.Or(c.sanitizeLine(reason, maxReason), "(no reason)"), firstReason: strings.Clone(reason)})
 	case !found:
 		if i = maxReasons; len(l.Reasons) == maxReasons {
 			l.Reasons = append(l.Reasons, reasonGroup{Key: "other", Title: "(all other reasons)"})
 		}
 	case l.Reasons[i].firstReason != "" && l.Reasons[i].firstReason != reason:
 		// Redact first, because the pattern could hide only a part of a password.
-		l.Reasons[i].Title, l.Reasons[i].firstReason = c.line(reasonPattern(c.Redact(reason)), maxReason), ""
+		l.Reasons[i].Title, l.Reasons[i].firstReason = c.sanitizeLine(reasonPattern(c.Redact(reason)), maxReason), ""
 	}
 	return &l.Reasons[i]
 }

@@ -240,9 +240,9 @@ type sample struct {
 	waiting broker.Figure[int64]
 }
 
-// measure starts a backlog query for each entity whose last result is out of date, and returns
+// startBacklogQueries starts a backlog query for each entity whose last result is out of date, and returns
 // their gauges. A topic without groups has a nil gauge.
-func (s *source) measure(entities []broker.Entity) []*gauge {
+func (s *source) startBacklogQueries(entities []broker.Entity) []*gauge {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.gauges, func(_ string, g *gauge) bool { return time.Since(g.viewed) > trendLength })
@@ -278,8 +278,8 @@ func (s *source) sampleBacklog(e broker.Entity, g *gauge) (broker.Backlog, error
 	return b, err
 }
 
-// remeasure queries the backlog of e again, after the console has changed it.
-func (s *source) remeasure(e broker.Entity) {
+// refreshBacklog queries the backlog of e again, after the console has changed it.
+func (s *source) refreshBacklog(e broker.Entity) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if g := s.gauges[entityKey(e)]; g != nil {

@@ -72,16 +72,16 @@ func (r redactor) redact(text string) string {
 	return text
 }
 
-// line returns untrusted text as one line of at most about limit bytes, without passwords.
+// sanitizeLine returns untrusted text as one line of at most about limit bytes, without passwords.
 // The result does not share memory with text.
-func (c *Console) line(text string, limit int) string {
-	shown, _ := c.printable(text, limit, "")
+func (c *Console) sanitizeLine(text string, limit int) string {
+	shown, _ := c.sanitizeText(text, limit, "")
 	return shown
 }
 
-// printable is like line, but leaves the control characters in keep. It also reports whether
+// sanitizeText is like sanitizeLine, but leaves the control characters in keep. It also reports whether
 // it cut the text.
-func (c *Console) printable(text string, limit int, keep string) (shown string, cut bool) {
+func (c *Console) sanitizeText(text string, limit int, keep string) (shown string, cut bool) {
 	const margin = 512 // so that a password at the limit is recognised
 	cut = len(text) > limit+margin
 	text = c.Redact(text[:min(len(text), limit+margin)])
@@ -111,9 +111,9 @@ func (c *Console) errorText(err error) string {
 	case err == nil:
 		return ""
 	case errors.Is(err, context.DeadlineExceeded):
-		return c.line("No response in time: "+err.Error(), maxError)
+		return c.sanitizeLine("No response in time: "+err.Error(), maxError)
 	}
-	return c.line(err.Error(), maxError)
+	return c.sanitizeLine(err.Error(), maxError)
 }
 
 // body is the readable form of a message's body.
@@ -136,7 +136,7 @@ func (c *Console) describeBody(content []byte) body {
 	case len(content) <= maxBody && isShallow(content) && json.Indent(&indented, content, "", "  ") == nil:
 		b.Format, head = "JSON", indented.Bytes()
 	}
-	b.Text, b.Cut = c.printable(string(head), maxBody, "\r\n\t")
+	b.Text, b.Cut = c.sanitizeText(string(head), maxBody, "\r\n\t")
 	return b
 }
 

@@ -39,7 +39,7 @@ type Swap struct {
 // Compare compares two targets or reports, given as command-line arguments. If an argument is a
 // broker's name, Compare reports on stderr which mode it uses.
 func Compare(from, to string, required []conformance.Requirement, stderr io.Writer) ([]Swap, error) {
-	pairs, err := pairs(defaultMode(from, stderr), defaultMode(to, stderr))
+	pairs, err := pairTargets(defaultMode(from, stderr), defaultMode(to, stderr))
 	var swaps []Swap
 	for _, p := range pairs {
 		swaps = append(swaps, compare(p, required))
@@ -53,7 +53,7 @@ func compare(p [2]side, required []conformance.Requirement) Swap {
 	s := Swap{From: from.Name, To: to.Name, FromOf: from.Of, ToOf: to.Of, Changes: conformance.Swap(from, to), Limits: conformance.SwapLimits(from, to),
 		Missing: []string{}, Unanswered: conformance.Unanswered(from, to), CannotTell: cannotTell(p)}
 	for _, one := range p {
-		if c := one.caveat(); c != "" && !slices.Contains(s.Caveats, c) {
+		if c := one.olderReleasesNote(); c != "" && !slices.Contains(s.Caveats, c) {
 			s.Caveats = append(s.Caveats, c)
 		}
 	}

@@ -10,9 +10,9 @@ import (
 	"github.com/onceline/onceline/conformance"
 )
 
-// count returns a one-line summary of how many guarantees become weaker, become
+// summaryLine returns a one-line summary of how many guarantees become weaker, become
 // stronger, or differ in another way.
-func (s *Swap) count() string {
+func (s *Swap) summaryLine() string {
 	n := map[conformance.Direction]int{}
 	for _, c := range s.Changes {
 		n[c.Direction]++
@@ -52,7 +52,7 @@ func WriteText(w io.Writer, swaps []Swap) error {
 		if i > 0 {
 			b.WriteByte('\n')
 		}
-		fmt.Fprintf(&b, "From %s (%s)\nto   %s (%s)\n%s\n", s.From, s.FromOf, s.To, s.ToOf, s.count())
+		fmt.Fprintf(&b, "From %s (%s)\nto   %s (%s)\n%s\n", s.From, s.FromOf, s.To, s.ToOf, s.summaryLine())
 		for _, c := range s.Caveats {
 			fmt.Fprintf(&b, "%s\n", c)
 		}
@@ -95,7 +95,7 @@ var symbols = map[conformance.Direction]string{conformance.Weaker: "▼", confor
 func WriteMarkdown(w io.Writer, swaps []Swap) error {
 	var b bytes.Buffer
 	for _, s := range swaps {
-		fmt.Fprintf(&b, "## From %s to %s\n\n%s. From: %s. To: %s.\n\n", s.From, s.To, s.count(), s.FromOf, s.ToOf)
+		fmt.Fprintf(&b, "## From %s to %s\n\n%s. From: %s. To: %s.\n\n", s.From, s.To, s.summaryLine(), s.FromOf, s.ToOf)
 		for _, c := range s.Caveats {
 			fmt.Fprintf(&b, "%s\n\n", c)
 		}

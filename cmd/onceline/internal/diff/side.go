@@ -37,9 +37,9 @@ func declaredSide(t conformance.Target, arg string) ([]side, error) {
 	return []side{s}, nil
 }
 
-// caveat returns a note that lists the claims whose answers differ in older
+// olderReleasesNote returns a note that lists the claims whose answers differ in older
 // releases of the broker. It returns "" if there are none.
-func (s side) caveat() string {
+func (s side) olderReleasesNote() string {
 	var differ []string
 	for _, e := range s.earlier {
 		var ids []string
@@ -91,8 +91,8 @@ func defaultMode(arg string, stderr io.Writer) string {
 	return mode + arg[len(name):]
 }
 
-// pairs returns the pairs to compare. If a side has several targets, they are paired by name.
-func pairs(from, to string) ([][2]side, error) {
+// pairTargets returns the pairs to compare. If a side has several targets, they are paired by name.
+func pairTargets(from, to string) ([][2]side, error) {
 	as, err := loadSides(from)
 	if err != nil {
 		return nil, err

@@ -31,8 +31,8 @@ type DeadLetters struct {
 	DryRun     bool   // for Redrive and Delete
 }
 
-// pass is the state of one scan of the dead letters.
-type pass struct {
+// deadLetterScan is the state of one scan of the dead letters.
+type deadLetterScan struct {
 	*DeadLetters
 	conn              broker.Conn
 	stdout, stderr    *cli.Writer
@@ -42,8 +42,8 @@ type pass struct {
 	stopProgress      func()
 }
 
-func (d *DeadLetters) begin(c broker.Conn, stdout, stderr io.Writer) *pass {
-	p := &pass{DeadLetters: d, stdout: cli.NewWriter(stdout), stderr: cli.NewWriter(stderr), unmatched: map[string]bool{}}
+func (d *DeadLetters) beginScan(c broker.Conn, stdout, stderr io.Writer) *deadLetterScan {
+	p := &deadLetterScan{DeadLetters: d, stdout: cli.NewWriter(stdout), stderr: cli.NewWriter(stderr), unmatched: map[string]bool{}}
 	for _, id := range d.Filter.IDs {
 		p.unmatched[id] = true
 	}
@@ -56,21 +56,21 @@ func (d *DeadLetters) begin(c broker.Conn, stdout, stderr io.Writer) *pass {
 		}
 	}}
 	p.stopProgress = showProgress(p.stderr, func() string {
-		return fmt.Sprintf("scanned %s so far, and selected %s", countOf(p.scanned.Load()), cli.Thousands(p.selected.Load()))
+		return fmt.Sprintf("scanned %s so far, and selected %s", formatMessageCount(p.scanned.Load()), cli.Thousands(p.selected.Load()))
 	})
 	return p
 }
 
-func (p *pass) count(m *broker.DeadLetteredMessage) {
+func (p *deadLetterScan) count(m *broker.DeadLetteredMessage) {
 	p.selected.Add(1)
 	delete(p.unmatched, m.ID)
 }
 
 // finish reports what the scan missed, and returns the command's result. left is the number
 // of selected messages that could not be processed.
-func (p *pass) finish(err error, left int64) error {
+func (p *deadLetterScan) finish(err error, left int64) error {
 	if p.untimed > 0 && (!p.Filter.Since.IsZero() || !p.Filter.Before.IsZero()) {
-		cli.Warn(p.stderr, "--since and --before skipped %s without a time of failure", countOf(p.untimed))
+		cli.Warn(p.stderr, "--since and --before skipped %s without a time of failure", formatMessageCount(p.untimed))
 	}
 	if p.Limit > 0 && p.selected.Load() == p.Limit {
 		clear(p.unmatched) // the scan may have stopped before these
@@ -95,7 +95,7 @@ func (p *pass) finish(err error, left int64) error {
 
 // List prints the selected messages.
 func (d *DeadLetters) List(ctx context.Context, c broker.Conn, stdout, stderr io.Writer) error {
-	p := d.begin(c, stdout, stderr)
+	p := d.beginScan(c, stdout, stderr)
 	terminal, limited := cli.IsTerminal(stdout), false
 	var printErr error
 	err := deadletter.List(ctx, p.conn, d.From, d.Filter, func(m broker.DeadLetteredMessage) bool {
@@ -119,14 +119,14 @@ func (d *DeadLetters) List(ctx context.Context, c broker.Conn, stdout, stderr io
 	case limited:
 		p.stderr.Printf("onceline: stopped at --limit %d; more messages match", d.Limit)
 	case err == nil && !d.JSON:
-		p.stderr.Printf("listed %s of %s", cli.Thousands(p.selected.Load()), countOf(p.scanned.Load()))
+		p.stderr.Printf("listed %s of %s", cli.Thousands(p.selected.Load()), formatMessageCount(p.scanned.Load()))
 	}
 	return p.finish(err, 0)
 }
 
 // Redrive moves the selected messages to d.Topic.
 func (d *DeadLetters) Redrive(ctx context.Context, c broker.Conn, stdout, stderr io.Writer) error {
-	p := d.begin(c, stdout, stderr)
+	p := d.beginScan(c, stdout, stderr)
 	r, err := p.remove("redrive", "moved", func(o deadletter.Options) (deadletter.Result, error) {
 		return deadletter.Redrive(ctx, p.conn, d.From, d.Topic, o)
 	})
@@ -135,7 +135,7 @@ func (d *DeadLetters) Redrive(ctx context.Context, c broker.Conn, stdout, stderr
 
 // Delete removes the selected messages.
 func (d *DeadLetters) Delete(ctx context.Context, c broker.Conn, stdout, stderr io.Writer) error {
-	p := d.begin(c, stdout, stderr)
+	p := d.beginScan(c, stdout, stderr)
 	_, err := p.remove("delete", "deleted", func(o deadletter.Options) (deadletter.Result, error) {
 		return deadletter.Delete(ctx, p.conn, d.From, o)
 	})
@@ -146,23 +146,23 @@ func (d *DeadLetters) Delete(ctx context.Context, c broker.Conn, stdout, stderr 
 const leftShown = 20
 
 // remove runs a redrive or a delete, and prints its totals.
-func (p *pass) remove(verb, past string, run func(deadletter.Options) (deadletter.Result, error)) (deadletter.Result, error) {
+func (p *deadLetterScan) remove(verb, past string, run func(deadletter.Options) (deadletter.Result, error)) (deadletter.Result, error) {
 	shown := 0
 	r, err := run(deadletter.Options{Filter: p.Filter, Limit: p.Limit, DryRun: p.DryRun, AnySource: p.AnySource,
 		Report: func(m *broker.DeadLetteredMessage, stays error) {
 			p.count(m)
 			if stays == nil && p.DryRun {
-				p.stdout.Printf("would %s %s: %s", verb, brief(m.ID), brief(m.Reason))
+				p.stdout.Printf("would %s %s: %s", verb, shortLine(m.ID), shortLine(m.Reason))
 			} else if stays != nil && shown < leftShown {
 				shown++
-				p.stderr.Printf("onceline: left %s: %s", brief(m.ID), brief(stays.Error()))
+				p.stderr.Printf("onceline: left %s: %s", shortLine(m.ID), shortLine(stays.Error()))
 			}
 		}})
 	p.stopProgress()
 	if p.DryRun {
 		past = "would " + verb
 	}
-	totals := fmt.Sprintf("%s %s of %s", past, cli.Thousands(r.Done), countOf(r.Scanned))
+	totals := fmt.Sprintf("%s %s of %s", past, cli.Thousands(r.Done), formatMessageCount(r.Scanned))
 	if r.OtherSource > 0 {
 		totals += fmt.Sprintf("; left %s that failed in another topic", cli.Thousands(r.OtherSource))
 	}

@@ -42,8 +42,8 @@ func unsettled(b broker.Backlog) broker.Figure[int64] {
 	return n
 }
 
-// describe formats a figure for people.
-func describe[T any](f broker.Figure[T], format func(T) string) string {
+// formatFigure formats a figure for people.
+func formatFigure[T any](f broker.Figure[T], format func(T) string) string {
 	switch f.Trust {
 	case broker.None:
 		return "unknown"
@@ -57,16 +57,16 @@ func formatAge(d time.Duration) string { return d.Round(time.Second).String() }
 
 func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-// countOf returns a number of messages in words.
-func countOf(n int64) string {
+// formatMessageCount returns a number of messages in words.
+func formatMessageCount(n int64) string {
 	if n == 1 {
 		return "1 message"
 	}
 	return cli.Thousands(n) + " messages"
 }
 
-// nameOf returns the name of a group or subscription for people.
-func nameOf(e broker.Entity) string {
+// formatEntityName returns the name of a group or subscription for people.
+func formatEntityName(e broker.Entity) string {
 	if e.Group == "" {
 		return "subscription " + cli.OneLine(e.Subscription)
 	}

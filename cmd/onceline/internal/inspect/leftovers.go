@@ -28,11 +28,11 @@ func (l Leftover) Unconfirmed() bool { return !l.Found() && l.doubt != nil }
 func (l Leftover) String() string {
 	switch {
 	case l.Found():
-		return fmt.Sprintf("%s still has %s", l.place, describe(l.count, countOf))
+		return fmt.Sprintf("%s still has %s", l.place, formatFigure(l.count, formatMessageCount))
 	case l.Unconfirmed():
-		return fmt.Sprintf("the broker can't confirm that %s is empty: %s", l.place, brief(l.doubt.Error()))
+		return fmt.Sprintf("the broker can't confirm that %s is empty: %s", l.place, shortLine(l.doubt.Error()))
 	case l.others > 0:
-		return fmt.Sprintf("%s has only %s of other topics", l.place, countOf(l.others))
+		return fmt.Sprintf("%s has only %s of other topics", l.place, formatMessageCount(l.others))
 	case l.count.Trust == broker.Approximate:
 		return l.place + " is empty, according to the broker's approximate count"
 	}
@@ -42,7 +42,7 @@ func (l Leftover) String() string {
 // LeftInGroup returns the messages that e has not settled.
 func LeftInGroup(ctx context.Context, c broker.Conn, e broker.Entity) Leftover {
 	b, err := backlogOf(ctx, c, e)
-	l := Leftover{place: nameOf(e), count: unsettled(b)}
+	l := Leftover{place: formatEntityName(e), count: unsettled(b)}
 	switch {
 	case err != nil:
 		l.count, l.doubt = broker.Figure[int64]{}, err
@@ -75,7 +75,7 @@ func LeftInDeadLetters(ctx context.Context, c broker.Conn, e broker.Entity) Left
 	} else if l.doubt != nil {
 		l.count.Trust = broker.Approximate
 	}
-	l.place = "the dead-letter topic " + brief(e.DeadLetter)
+	l.place = "the dead-letter topic " + shortLine(e.DeadLetter)
 	return l
 }
 

@@ -14,8 +14,8 @@ import (
 // briefBytes is the length at which a value is cut.
 const briefBytes = 500
 
-// brief returns untrusted text as one line of limited length.
-func brief(s string) string {
+// shortLine returns untrusted text as one line of limited length.
+func shortLine(s string) string {
 	if len(s) <= briefBytes {
 		return cli.OneLine(s)
 	}
@@ -29,7 +29,7 @@ func brief(s string) string {
 // render formats a message for people. Each value takes one line, so that a message's content
 // can't imitate another field or message.
 func render(m *broker.DeadLetteredMessage, full bool) (out []byte) {
-	show := brief
+	show := shortLine
 	if full {
 		show = cli.OneLine
 	}

@@ -41,8 +41,8 @@ func (r *Replay) Run(ctx context.Context, c broker.Conn, stdout, stderr io.Write
 		verb = "would replay"
 	}
 	if result.Messages.Known() {
-		number = describe(result.Messages, countOf)
+		number = formatFigure(result.Messages, formatMessageCount)
 	}
-	fmt.Fprintf(stdout, "%s %s since %s to %s\n", verb, number, formatTime(r.Since), nameOf(r.Entity))
+	fmt.Fprintf(stdout, "%s %s since %s to %s\n", verb, number, formatTime(r.Since), formatEntityName(r.Entity))
 	return nil
 }

@@ -17,7 +17,7 @@ import (
 //
 // IsShared warns if it can't tell, or if all messages are from other topics.
 func (d *DeadLetters) IsShared(ctx context.Context, c broker.Conn, stderr io.Writer) bool {
-	p := d.begin(c, io.Discard, stderr)
+	p := d.beginScan(c, io.Discard, stderr)
 	own, other := false, ""
 	err := deadletter.List(ctx, p.conn, d.From, deadletter.Filter{}, func(m broker.DeadLetteredMessage) bool {
 		if m.SourceTopic == d.Topic {
@@ -33,7 +33,7 @@ func (d *DeadLetters) IsShared(ctx context.Context, c broker.Conn, stderr io.Wri
 	case other != "" && (own || slices.ContainsFunc(GroupsOf(ctx, c, d.Topic), deadLettersHere)):
 		return true
 	case other != "":
-		cli.Warn(stderr, "messages that failed in %s are moved to %s", brief(other), d.Topic)
+		cli.Warn(stderr, "messages that failed in %s are moved to %s", shortLine(other), d.Topic)
 		cli.OfferInterrupt(ctx, stderr)
 	case err != nil && ctx.Err() == nil && !errors.Is(err, broker.ErrNotFound):
 		cli.Warn(stderr, "can't check whether other topics share the dead-letter topic, so every message is moved to %s: %v", d.Topic, err)
@@ -55,7 +55,7 @@ func (d *DeadLetters) RedriveShared(ctx context.Context, c broker.Conn, count ui
 		}
 		return true
 	}
-	p := d.begin(c, stdout, stderr)
+	p := d.beginScan(c, stdout, stderr)
 	r, err := p.remove("redrive", "moved", func(o deadletter.Options) (deadletter.Result, error) {
 		return deadletter.Redrive(ctx, p.conn, d.From, d.Topic, o)
 	})

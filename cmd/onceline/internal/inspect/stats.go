@@ -20,8 +20,8 @@ type Stats struct {
 	Every       time.Duration
 }
 
-// reading is the result of one query.
-type reading struct {
+// statsSample is the result of one query.
+type statsSample struct {
 	broker.Backlog
 	at          time.Time
 	deadLetters *broker.Figure[int64] // nil without --dead-letter
@@ -55,7 +55,7 @@ func (s *Stats) Run(ctx context.Context, c broker.Conn, stdout, stderr io.Writer
 }
 
 // read queries the broker. If the broker has no figures, read passes the reason to unsupported.
-func (s *Stats) read(ctx context.Context, c broker.Conn, unsupported func(error)) (r reading, err error) {
+func (s *Stats) read(ctx context.Context, c broker.Conn, unsupported func(error)) (r statsSample, err error) {
 	query := func(e broker.Entity) (broker.Backlog, error) {
 		b, err := backlogOf(ctx, c, e)
 		if errors.Is(err, broker.ErrUnsupported) {
@@ -73,14 +73,14 @@ func (s *Stats) read(ctx context.Context, c broker.Conn, unsupported func(error)
 	return r, err
 }
 
-func (s *Stats) print(w io.Writer, r reading) error {
+func (s *Stats) print(w io.Writer, r statsSample) error {
 	if s.JSON {
-		return json.NewEncoder(w).Encode(r.object())
+		return json.NewEncoder(w).Encode(r.toJSON())
 	}
 	line := fmt.Sprintf("waiting: %s; in flight: %s; oldest: %s",
-		describe(r.Waiting, cli.Thousands), describe(r.InFlight, cli.Thousands), describe(r.OldestAge, formatAge))
+		formatFigure(r.Waiting, cli.Thousands), formatFigure(r.InFlight, cli.Thousands), formatFigure(r.OldestAge, formatAge))
 	if r.deadLetters != nil {
-		line += "; dead letters: " + describe(*r.deadLetters, cli.Thousands)
+		line += "; dead letters: " + formatFigure(*r.deadLetters, cli.Thousands)
 	}
 	if s.Watch {
 		line = r.at.Format(time.TimeOnly) + " " + line
@@ -89,8 +89,8 @@ func (s *Stats) print(w io.Writer, r reading) error {
 	return err
 }
 
-// object returns the JSON form of r.
-func (r reading) object() map[string]any {
+// toJSON returns the JSON form of r.
+func (r statsSample) toJSON() map[string]any {
 	o, approximate := map[string]any{"time": formatTime(r.at)}, []string{}
 	add := func(name string, value any, trust broker.Trust) {
 		if o[name] = value; trust == broker.None {

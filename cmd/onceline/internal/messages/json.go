@@ -75,7 +75,7 @@ func Unmarshal(in *input.JSON) (broker.Message, error) {
 }
 
 func messageOf(o input.Object) (broker.Message, error) {
-	f := fields{object: o}
+	f := fieldReader{object: o}
 	f.rejectOtherFields("id", "id_base64", "copy", "key", "key_base64", "body", "body_base64", "headers", "time", "not_before",
 		"content_type", "content_encoding", "correlation_id", "reply_to", "subject", "topic", "route", "attempt", "attempt_trust", "lease", "position",
 		"reason", "source", "source_topic", "attempts", "failed_at")
@@ -120,7 +120,7 @@ func headersOf(list input.Value) (headers broker.Headers, err error) {
 		} else if err != nil {
 			return nil, errors.Unwrap(err) // its line number is within the list
 		}
-		f := fields{object: o}
+		f := fieldReader{object: o}
 		f.rejectOtherFields("key", "value", "value_base64")
 		if headers = append(headers, broker.Header{Key: f.text("key"), Value: f.textOrBase64("value")}); f.err != nil {
 			return nil, f.err
@@ -128,20 +128,20 @@ func headersOf(list input.Value) (headers broker.Headers, err error) {
 	}
 }
 
-// fields reads an object's fields and keeps the first error.
-type fields struct {
+// fieldReader reads an object's fields and keeps the first error.
+type fieldReader struct {
 	object input.Object
 	err    error
 }
 
-func (f *fields) fail(name string, err error) {
+func (f *fieldReader) fail(name string, err error) {
 	if f.err == nil && err != nil {
 		f.err = fmt.Errorf("field %s: %w", input.Quote(name), err)
 	}
 }
 
 // rejectOtherFields rejects all fields but the named ones, to catch misspellings.
-func (f *fields) rejectOtherFields(names ...string) {
+func (f *fieldReader) rejectOtherFields(names ...string) {
 	for _, m := range f.object {
 		if !slices.Contains(names, strings.ToLower(m.Name)) && f.err == nil {
 			f.err = fmt.Errorf("unknown field %s; the fields are %s", input.Quote(m.Name), strings.Join(names, ", "))
@@ -149,13 +149,13 @@ func (f *fields) rejectOtherFields(names ...string) {
 	}
 }
 
-func (f *fields) text(name string) string {
+func (f *fieldReader) text(name string) string {
 	s, err := f.object.Get(name).Text()
 	f.fail(name, err)
 	return s
 }
 
-func (f *fields) time(name string) time.Time {
+func (f *fieldReader) time(name string) time.Time {
 	s := f.text(name)
 	if s == "" {
 		return time.Time{}
@@ -167,7 +167,7 @@ func (f *fields) time(name string) time.Time {
 	return t
 }
 
-func (f *fields) base64(name string) string {
+func (f *fieldReader) base64(name string) string {
 	var b []byte
 	if v := f.object.Get(name); v != nil && json.Unmarshal(v, &b) != nil {
 		f.fail(name, errors.New("want a base64 string"))
@@ -177,7 +177,7 @@ func (f *fields) base64(name string) string {
 
 // textOrBase64 returns the value of the field name, or the decoded value of the
 // field name_base64. It records an error if both are set.
-func (f *fields) textOrBase64(name string) string {
+func (f *fieldReader) textOrBase64(name string) string {
 	if v := f.object.Get(name); !v.IsNull() && string(v) != `""` && !f.object.Get(name+"_base64").IsNull() {
 		f.fail(name, fmt.Errorf("both %[1]s and %[1]s_base64 are given", name))
 	}
@@ -202,7 +202,7 @@ func MarshalDeadLetter(m *broker.DeadLetteredMessage) ([]byte, error) {
 		SourceTopic string     `json:"source_topic,omitempty"`
 		Attempts    int        `json:"attempts,omitempty"`
 		FailedAt    *time.Time `json:"failed_at,omitempty"`
-	}{l, m.Reason, m.Source, m.SourceTopic, m.Attempts, some(m.FailedAt.UTC())})
+	}{l, m.Reason, m.Source, m.SourceTopic, m.Attempts, nilIfZero(m.FailedAt.UTC())})
 	return append(b, '\n'), err
 }
 
@@ -214,7 +214,7 @@ func lineOf(d *broker.Delivery) Line {
 		return "" // the header has it in base64
 	}
 	l := Line{ID: d.ID, Copy: d.Copy, Key: d.Key, Attempt: d.Attempt.Number, Trust: d.Attempt.Trust.String(),
-		Time: some(d.Time), Lease: some(d.Lease), Topic: d.Topic, Route: d.Route,
+		Time: nilIfZero(d.Time), Lease: nilIfZero(d.Lease), Topic: d.Topic, Route: d.Route,
 		ContentType: property(broker.HeaderContentType), ContentEncoding: property(broker.HeaderContentEncoding),
 		CorrelationID: property(broker.HeaderCorrelationID), ReplyTo: property(broker.HeaderReplyTo), Subject: property(broker.HeaderSubject)}
 	// json.Marshal replaces invalid bytes, which would make different IDs equal.
@@ -242,7 +242,7 @@ func lineOf(d *broker.Delivery) Line {
 	return l
 }
 
-func some(t time.Time) *time.Time {
+func nilIfZero(t time.Time) *time.Time {
 	if t.IsZero() {
 		return nil
 	}

@@ -125,7 +125,7 @@ func writeHistogram(w *bufio.Writer, name string, with attribute.Set, bounds []f
 	n := uint64(0)
 	for i, bound := range bounds {
 		n += counts[i]
-		writeSample(w, name+"_bucket", with, number(bound), float64(n))
+		writeSample(w, name+"_bucket", with, formatFloat(bound), float64(n))
 	}
 	writeSample(w, name+"_bucket", with, "+Inf", float64(count))
 	writeSample(w, name+"_sum", with, "", sum)
@@ -145,11 +145,11 @@ func writeSample(w *bufio.Writer, name string, with attribute.Set, le string, va
 	if len(labels) > 0 {
 		w.WriteString("{" + strings.Join(labels, ",") + "}")
 	}
-	w.WriteString(" " + number(value) + "\n")
+	w.WriteString(" " + formatFloat(value) + "\n")
 }
 
 func quoteLabel(s string) string {
 	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`).Replace(strings.ToValidUTF8(s, "\ufffd")) + `"`
 }
 
-func number(x float64) string { return strconv.FormatFloat(x, 'g', -1, 64) }
+func formatFloat(x float64) string { return strconv.FormatFloat(x, 'g', -1, 64) }

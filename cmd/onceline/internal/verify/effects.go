@@ -21,7 +21,7 @@ func effectLines(w io.Writer, r *report.Report) error {
 	stores := false
 	for _, t := range r.Targets {
 		for _, f := range t.Findings {
-			kind, scenario := storeOf(f.Claim, kinds)
+			kind, scenario := splitEffectClaim(f.Claim, kinds)
 			if scenario == "" {
 				continue
 			}
@@ -49,10 +49,10 @@ func effectLines(w io.Writer, r *report.Report) error {
 	return err
 }
 
-// storeOf splits the ID of an effect claim into the kind of store and the
+// splitEffectClaim splits the ID of an effect claim into the kind of store and the
 // scenario. For example, effect.lease.fenced.zombie gives "lease.fenced" and
 // "zombie". For any other claim, scenario is empty.
-func storeOf(claim string, kinds []string) (kind, scenario string) {
+func splitEffectClaim(claim string, kinds []string) (kind, scenario string) {
 	rest, about := strings.CutPrefix(claim, "effect.")
 	if !about {
 		return "", ""
@@ -86,7 +86,7 @@ func untestedStoreLine(r *report.Report, kind string, kinds []string) string {
 	asked, serverless := map[int]bool{}, map[int]bool{}
 	for i, t := range r.Targets {
 		for _, f := range t.Findings {
-			if k, scenario := storeOf(f.Claim, kinds); k != kind || scenario == "" || f.Verdict == report.NotApplicable {
+			if k, scenario := splitEffectClaim(f.Claim, kinds); k != kind || scenario == "" || f.Verdict == report.NotApplicable {
 				continue
 			}
 			asked[i] = true

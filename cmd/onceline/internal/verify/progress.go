@@ -58,13 +58,13 @@ func (p *progress) finding(target string, f report.Finding, done, of int) {
 	before := p.percent
 	p.percent = max(before, int(100*sum)/p.targets)
 	if p.verbose || p.failures && f.Verdict.Fails() {
-		p.line(fmt.Sprintf("%s %-12s %-32s %s (%.1f s): %s", f.Verdict.Symbol(), target, f.Claim, cmp.Or(f.Observed, string(f.Verdict)), f.Seconds, f.Reason))
+		p.printLineLocked(fmt.Sprintf("%s %-12s %-32s %s (%.1f s): %s", f.Verdict.Symbol(), target, f.Claim, cmp.Or(f.Observed, string(f.Verdict)), f.Seconds, f.Reason))
 	}
 	switch {
 	case p.live:
-		p.draw()
+		p.drawStatusLocked()
 	case !p.verbose && p.percent/step > before/step:
-		p.timed(fmt.Sprintf("%d%% of the claims tested", p.percent))
+		p.printTimedLocked(fmt.Sprintf("%d%% of the claims tested", p.percent))
 	}
 }
 
@@ -74,10 +74,10 @@ func (p *progress) phase(what string) {
 	defer p.mu.Unlock()
 	p.last = what
 	if p.live {
-		p.draw()
+		p.drawStatusLocked()
 		return
 	}
-	p.timed(what)
+	p.printTimedLocked(what)
 }
 
 // cloudStep is the target name for progress steps that are always printed. These
@@ -92,14 +92,14 @@ func (p *progress) step(target, what string) {
 	p.last = target + ": " + what
 	switch {
 	case p.verbose || target == cloudStep:
-		p.timed(p.last)
+		p.printTimedLocked(p.last)
 	case p.live:
-		p.draw()
+		p.drawStatusLocked()
 	}
 }
 
-func (p *progress) timed(s string) {
-	p.line(fmt.Sprintf("%5.1f s  %s", time.Since(p.start).Seconds(), s))
+func (p *progress) printTimedLocked(s string) {
+	p.printLineLocked(fmt.Sprintf("%5.1f s  %s", time.Since(p.start).Seconds(), s))
 }
 
 // silenceLimit is the longest time without a line on an output that is not a terminal.
@@ -125,7 +125,7 @@ func (p *progress) watch(ctx context.Context) (stop func()) {
 			if ctx.Err() != nil {
 				p.mu.Lock()
 				defer p.mu.Unlock()
-				p.line("interrupted: cleaning up; interrupt again to stop at once")
+				p.printLineLocked("interrupted: cleaning up; interrupt again to stop at once")
 			}
 			return
 		}
@@ -140,27 +140,27 @@ func (p *progress) refresh() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.live {
-		p.draw()
+		p.drawStatusLocked()
 	} else if time.Since(p.printed) >= silenceLimit {
-		p.timed(fmt.Sprintf("%d%% of the claims tested; latest: %s", p.percent, p.last))
+		p.printTimedLocked(fmt.Sprintf("%d%% of the claims tested; latest: %s", p.percent, p.last))
 	}
 }
 
 func (p *progress) end() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.clear()
+	p.clearStatusLocked()
 }
 
-// line erases the terminal's status line, and prints s as a permanent line.
-func (p *progress) line(s string) {
-	p.clear()
+// printLineLocked erases the terminal's status line, and prints s as a permanent line.
+func (p *progress) printLineLocked(s string) {
+	p.clearStatusLocked()
 	fmt.Fprintln(p.w, s)
 	p.printed = time.Now()
 }
 
-func (p *progress) draw() {
-	p.clear()
+func (p *progress) drawStatusLocked() {
+	p.clearStatusLocked()
 	line := fmt.Sprintf("%.0f s  %d%%  %s", time.Since(p.start).Seconds(), p.percent, p.last)
 	if width, _ := cli.Terminal(p.w); len(line) >= width && width > 1 {
 		line = line[:width-1]
@@ -169,7 +169,7 @@ func (p *progress) draw() {
 	p.drawn = true
 }
 
-func (p *progress) clear() {
+func (p *progress) clearStatusLocked() {
 	if p.drawn {
 		fmt.Fprint(p.w, "\r\x1b[K")
 		p.drawn = false

@@ -161,8 +161,8 @@ func splitByServerStart(ts []conformance.Target) (embedded, servers []conformanc
 	return embedded, servers
 }
 
-// databases converts the results of the database checks for the report.
-func databases(found []targets.Database) []report.Database {
+// databaseReports converts the results of the database checks for the report.
+func databaseReports(found []targets.Database) []report.Database {
 	out := make([]report.Database, 0, len(found))
 	for _, d := range found {
 		r := report.Database{Name: d.Name, Version: d.Version, Absent: d.Absent, Kept: d.Kept}
@@ -174,9 +174,9 @@ func databases(found []targets.Database) []report.Database {
 	return out
 }
 
-// command returns the command line that repeats the run. It omits URLs, which may hold a
+// repeatCommand returns the command line that repeats the run. It omits URLs, which may hold a
 // password.
-func (f *Options) command(seed uint64) string {
+func (f *Options) repeatCommand(seed uint64) string {
 	s := "onceline verify"
 	for _, flag := range []struct {
 		given bool
@@ -190,13 +190,13 @@ func (f *Options) command(seed uint64) string {
 		s += " --embedded=false"
 	}
 	if f.Disturbance != "" {
-		s += " --disturbance " + quote(f.Disturbance)
+		s += " --disturbance " + shellQuote(f.Disturbance)
 	}
 	for _, b := range f.Brokers {
-		s += " --broker " + quote(b)
+		s += " --broker " + shellQuote(b)
 	}
 	for _, b := range f.Without {
-		s += " --without " + quote(b)
+		s += " --without " + shellQuote(b)
 	}
 	for range f.URLs {
 		s += " --target URL"
@@ -205,12 +205,12 @@ func (f *Options) command(seed uint64) string {
 		s += " --yes-this-costs-money"
 	}
 	for _, c := range f.Claims {
-		s += " --claim " + quote(c)
+		s += " --claim " + shellQuote(c)
 	}
 	return fmt.Sprintf("%s --seed %d", s, seed)
 }
 
-func quote(s string) string {
+func shellQuote(s string) string {
 	if strings.ContainsAny(s, "*?[ ") {
 		return "'" + s + "'"
 	}

@@ -73,7 +73,7 @@ func (f *Options) Run(ctx context.Context, stdout, stderr io.Writer) error {
 		return err
 	}
 	r.Seconds = time.Since(started).Seconds()
-	r.Command = f.command(r.Seed)
+	r.Command = f.repeatCommand(r.Seed)
 	r.Facts = citedFacts(r)
 	r.Summary.Interrupted = ctx.Err() != nil
 	summarise(r, undecided)
@@ -127,7 +127,7 @@ func (f *Options) measure(ctx context.Context, ts []conformance.Target, cs []con
 	}
 	if f.Local && f.isFullRun() && ctx.Err() == nil {
 		p.phase("databases")
-		r.Databases = databases(targets.Databases(ctx, p.step))
+		r.Databases = databaseReports(targets.Databases(ctx, p.step))
 	}
 	if len(cs) > 0 && ctx.Err() == nil {
 		p.phase("clusters")

@@ -77,13 +77,13 @@ func (l *lease) Apply(ctx context.Context, m broker.Message, _ broker.Position, 
 		step(conformance.Begun)
 		// Ignore cancellation, like a zombie that resumes here without checking its
 		// lease.
-		if err := l.destination(context.WithoutCancel(ctx), m.ID, fence); err != nil {
+		if err := l.applyEffect(context.WithoutCancel(ctx), m.ID, fence); err != nil {
 			return nil, err
 		}
 		step(conformance.Applied)
 		return []byte("done"), nil
 	})
-	return answer(outcome, err)
+	return toApplyResult(outcome, err)
 }
 
 // applyFenced is a Lua script that applies an effect with fencing. It stores the
@@ -94,26 +94,26 @@ redis.call('SET', KEYS[1], ARGV[1])
 redis.call('INCR', KEYS[2])
 return 1`
 
-// destination applies a message's effect by incrementing a counter in Redis.
+// applyEffect applies a message's effect by incrementing a counter in Redis.
 // With fencing, it returns ErrLeaseLost if a higher fencing number was already
 // used.
-func (l *lease) destination(ctx context.Context, id string, fence int64) error {
+func (l *lease) applyEffect(ctx context.Context, id string, fence int64) error {
 	if !l.fenced {
-		return l.client.Do(ctx, l.client.B().Incr().Key(l.effects(id)).Build()).Error()
+		return l.client.Do(ctx, l.client.B().Incr().Key(l.effectsKey(id)).Build()).Error()
 	}
 	taken, err := l.client.Do(ctx, l.client.B().Eval().Script(applyFenced).Numkeys(2).
-		Key("{"+l.effects(id)+"}fence", l.effects(id)).Arg(fmt.Sprint(fence)).Build()).AsInt64()
+		Key("{"+l.effectsKey(id)+"}fence", l.effectsKey(id)).Arg(fmt.Sprint(fence)).Build()).AsInt64()
 	if err == nil && taken == 0 {
 		err = fmt.Errorf("%w: the destination refuses the fencing number %d", broker.ErrLeaseLost, fence)
 	}
 	return err
 }
 
-func (l *lease) effects(id string) string { return l.prefix + "effects:" + id }
+func (l *lease) effectsKey(id string) string { return l.prefix + "effects:" + id }
 
 // Effects implements [conformance.Guard].
 func (l *lease) Effects(ctx context.Context, id string) (int, error) {
-	n, err := l.client.Do(ctx, l.client.B().Get().Key(l.effects(id)).Build()).AsInt64()
+	n, err := l.client.Do(ctx, l.client.B().Get().Key(l.effectsKey(id)).Build()).AsInt64()
 	if rueidis.IsRedisNil(err) {
 		return 0, nil
 	}
@@ -135,7 +135,7 @@ type losingLease struct {
 }
 
 // LoseAnswer implements [conformance.Guard].
-func (l *losingLease) LoseAnswer() func() bool { return arm(&l.lose) }
+func (l *losingLease) LoseAnswer() func() bool { return armLostResponse(&l.lose) }
 
 func (l *losingLease) Complete(ctx context.Context, rs []*dedup.Reservation) {
 	l.LeaseDriver.Complete(ctx, rs)

@@ -50,7 +50,7 @@ func (ps Runner) Run(ctx context.Context, p conformance.Pipeline) (err error) {
 	}
 	defer func() { err = errors.Join(err, r.store.Close()) }()
 	for end, conn := range map[*conformance.End]*broker.Conn{&p.From: &r.from, &p.To: &r.To} {
-		if *conn, err = reach(ctx, end); err != nil {
+		if *conn, err = openPipelineBroker(ctx, end); err != nil {
 			return err
 		}
 		defer func() {
@@ -67,21 +67,21 @@ func (ps Runner) Run(ctx context.Context, p conformance.Pipeline) (err error) {
 		sink = ps.Sink(r, sink)
 	}
 	made, err := pipeline.New(pipeline.Config[*sql.Tx]{Name: "probe", Store: r.store, Sources: []pipeline.Source{pipeline.From(r.from, p.Source)},
-		Operator: r.numbering(), Sink: &stepping{Sink: sink, step: r.Step}, Options: r.options()})
+		Operator: r.numberingOperator(), Sink: &steppingSink{Sink: sink, step: r.Step}, Options: r.options()})
 	if err != nil {
 		return err
 	}
 	if p.Sink != conformance.Relayed {
-		return told(made.Run(ctx))
+		return markOutputLost(made.Run(ctx))
 	}
-	return r.relayed(ctx, ps, made)
+	return r.runWithRelay(ctx, ps, made)
 }
 
-// reach connects to a pipeline's source or destination broker. With Kafka
+// openPipelineBroker connects to a pipeline's source or destination broker. With Kafka
 // consumer groups it joins as a static member, which replaces a killed
 // predecessor at once. A dynamic member would have to wait until the
 // predecessor's session expires.
-func reach(ctx context.Context, end *conformance.End) (broker.Conn, error) {
+func openPipelineBroker(ctx context.Context, end *conformance.End) (broker.Conn, error) {
 	if end.URL == "" {
 		return end.Open(ctx)
 	}
@@ -96,9 +96,9 @@ func reach(ctx context.Context, end *conformance.End) (broker.Conn, error) {
 	return broker.Open(ctx, url)
 }
 
-// numbering returns the operator that [conformance.Pipeline] describes. It
+// numberingOperator returns the operator that [conformance.Pipeline] describes. It
 // counts its input messages, and emits each one with the count as its body.
-func (r *RunningPipeline) numbering() pipeline.Operator {
+func (r *RunningPipeline) numberingOperator() pipeline.Operator {
 	var count pipeline.JSON[int]
 	return pipeline.Operator{State: &count, Process: func(ctx context.Context, in *pipeline.Input, out *pipeline.Out) error {
 		if err := r.Step(ctx, conformance.PipelineRead); err != nil {
@@ -124,9 +124,9 @@ func (r *RunningPipeline) options() pipeline.Options {
 	return o
 }
 
-// relayed runs the pipeline together with a relay that publishes the pipeline's
+// runWithRelay runs the pipeline together with a relay that publishes the pipeline's
 // outbox.
-func (r *RunningPipeline) relayed(ctx context.Context, ps Runner, made *pipeline.Pipeline[*sql.Tx]) error {
+func (r *RunningPipeline) runWithRelay(ctx context.Context, ps Runner, made *pipeline.Pipeline[*sql.Tx]) error {
 	p, err := r.To.OpenPublisher(ctx, r.Topic)
 	if err != nil {
 		return err
@@ -136,7 +136,7 @@ func (r *RunningPipeline) relayed(ctx context.Context, ps Runner, made *pipeline
 	}
 	// Keep PublishTimeout short. It is part of the relay's lease on its outbox
 	// lanes, which must expire before a killed relay can be replaced.
-	relay := dedup.NewRelay(r.store, r.Topic, &sending{p, r.Step}, dedup.RelayOptions{Workers: 1, Poll: 20 * time.Millisecond, PublishTimeout: time.Second, StopTimeout: pipelineStop,
+	relay := dedup.NewRelay(r.store, r.Topic, &steppingPublisher{p, r.Step}, dedup.RelayOptions{Workers: 1, Poll: 20 * time.Millisecond, PublishTimeout: time.Second, StopTimeout: pipelineStop,
 		Backoff: broker.Backoff{Min: 10 * time.Millisecond, Max: 200 * time.Millisecond}, ErrorHook: func(err error) { r.options().Log.Warn("relay", "error", err) }})
 	both, stop := context.WithCancel(ctx)
 	defer stop()
@@ -145,31 +145,31 @@ func (r *RunningPipeline) relayed(ctx context.Context, ps Runner, made *pipeline
 		defer stop()
 		ended <- relay.Run(both)
 	}()
-	err = told(made.Run(both))
+	err = markOutputLost(made.Run(both))
 	stop()
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer cancel()
 	return errors.Join(err, <-ended, p.Close(closing))
 }
 
-// told adds conformance.ErrOutputLost to a pipeline.ErrDataLoss error, so that
+// markOutputLost adds conformance.ErrOutputLost to a pipeline.ErrDataLoss error, so that
 // the suite recognizes it. It returns other errors unchanged.
-func told(err error) error {
+func markOutputLost(err error) error {
 	if errors.Is(err, pipeline.ErrDataLoss) {
 		return fmt.Errorf("%w: %w", conformance.ErrOutputLost, err)
 	}
 	return err
 }
 
-// stepping wraps a sink, and calls step at each stage of a checkpoint, so that a
+// steppingSink wraps a sink, and calls step at each stage of a checkpoint, so that a
 // probe can inject a fault there.
-type stepping struct {
+type steppingSink struct {
 	pipeline.Sink[*sql.Tx]
 	step     func(ctx context.Context, at conformance.PipelineStep) error
 	resolved bool
 }
 
-func (s *stepping) Prepare(ctx context.Context) ([]byte, error) {
+func (s *steppingSink) Prepare(ctx context.Context) ([]byte, error) {
 	if err := s.step(ctx, conformance.Preparing); err != nil {
 		return nil, err
 	}
@@ -180,7 +180,7 @@ func (s *stepping) Prepare(ctx context.Context) ([]byte, error) {
 	return token, err
 }
 
-func (s *stepping) Commit(ctx context.Context) (pipeline.Fate, error) {
+func (s *steppingSink) Commit(ctx context.Context) (pipeline.Fate, error) {
 	if err := s.step(ctx, conformance.Recorded); err != nil {
 		return pipeline.FateOpen, err
 	}
@@ -193,7 +193,7 @@ func (s *stepping) Commit(ctx context.Context) (pipeline.Fate, error) {
 	return fate, err
 }
 
-func (s *stepping) Recover(ctx context.Context, token []byte) (pipeline.Fate, error) {
+func (s *steppingSink) Recover(ctx context.Context, token []byte) (pipeline.Fate, error) {
 	fate, err := s.Sink.Recover(ctx, token)
 	if fate == pipeline.FateCommitted {
 		s.resolved = true
@@ -204,7 +204,7 @@ func (s *stepping) Recover(ctx context.Context, token []byte) (pipeline.Fate, er
 	return fate, err
 }
 
-func (s *stepping) Open(ctx context.Context, before []byte) ([]byte, error) {
+func (s *steppingSink) Open(ctx context.Context, before []byte) ([]byte, error) {
 	if s.resolved {
 		s.resolved = false
 		if err := s.step(ctx, conformance.Marked); err != nil {
@@ -214,14 +214,14 @@ func (s *stepping) Open(ctx context.Context, before []byte) ([]byte, error) {
 	return s.Sink.Open(ctx, before)
 }
 
-// sending wraps a relay's publisher, and calls step after each successful
+// steppingPublisher wraps a relay's publisher, and calls step after each successful
 // publish. If step fails, the publish is reported with an unknown outcome.
-type sending struct {
+type steppingPublisher struct {
 	broker.Publisher
 	step func(ctx context.Context, at conformance.PipelineStep) error
 }
 
-func (s *sending) Publish(ctx context.Context, msgs ...broker.Message) ([]broker.Receipt, error) {
+func (s *steppingPublisher) Publish(ctx context.Context, msgs ...broker.Message) ([]broker.Receipt, error) {
 	receipts, err := s.Publisher.Publish(ctx, msgs...)
 	if err != nil {
 		return receipts, err

@@ -48,7 +48,7 @@ func preparePostgres(ctx context.Context, address string) error {
 	if err := store.Migrate(ctx); err != nil {
 		return err
 	}
-	if _, err := d.db.ExecContext(ctx, d.texts(schema+".")); err != nil {
+	if _, err := d.db.ExecContext(ctx, d.prepareSQL(schema+".")); err != nil {
 		return err
 	}
 	return store.Verify(ctx)
@@ -58,7 +58,7 @@ func preparePostgres(ctx context.Context, address string) error {
 func openPostgresStore(_ context.Context, address string) (*database, error) {
 	d, schema, err := connectPostgres(address)
 	if err == nil {
-		d.texts(schema + ".")
+		d.prepareSQL(schema + ".")
 	}
 	return d, err
 }

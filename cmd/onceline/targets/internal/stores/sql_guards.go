@@ -21,7 +21,7 @@ func newInbox(d *database) (sqlKind, error) {
 	return inbox{dedup.New[*sql.Tx](d, d.consumer, dedup.Options{}), d}, nil
 }
 
-func (in inbox) losing() *atomic.Bool { return in.d.lose }
+func (in inbox) loseResponseFlag() *atomic.Bool { return in.d.lose }
 
 func (in inbox) apply(ctx context.Context, m message, step func(conformance.Step)) error {
 	step(conformance.Claimed)
@@ -33,7 +33,7 @@ func (in inbox) apply(ctx context.Context, m message, step func(conformance.Step
 	if outcome == dedup.Applied {
 		step(conformance.Applied)
 	}
-	return answer(outcome, err)
+	return toApplyResult(outcome, err)
 }
 
 type position struct {
@@ -45,7 +45,7 @@ func newPosition(d *database) (sqlKind, error) {
 	return position{dedup.NewPosition[*sql.Tx](d, d.consumer, dedup.Options{}), d}, nil
 }
 
-func (p position) losing() *atomic.Bool { return p.d.lose }
+func (p position) loseResponseFlag() *atomic.Bool { return p.d.lose }
 
 // apply loads the stored position and applies m if it comes after that position.
 // If another consumer moves the position meanwhile, apply reloads it and tries
@@ -104,7 +104,7 @@ func newCalls(idempotent time.Duration) func(*database) (sqlKind, error) {
 	}
 }
 
-func (c calls) losing() *atomic.Bool { return c.lose }
+func (c calls) loseResponseFlag() *atomic.Bool { return c.lose }
 
 func (c calls) apply(ctx context.Context, m message, step func(conformance.Step)) error {
 	outcome, _, err := c.Once(ctx, m.ID, m.Body, func(_ context.Context, key string) ([]byte, error) {
@@ -122,5 +122,5 @@ func (c calls) apply(ctx context.Context, m message, step func(conformance.Step)
 		step(conformance.Applied)
 		return []byte("done"), nil
 	})
-	return answer(outcome, err)
+	return toApplyResult(outcome, err)
 }

@@ -33,22 +33,22 @@ func openSQLite(ctx context.Context, dir string) (*database, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &losing{Store: store}
+	l := &losingSQLiteStore{Store: store}
 	d := &database{PositionDriver: l, calls: store, db: store.DB(), consumer: "probe", lose: &l.lose, close: store.Close}
-	if _, err = d.db.ExecContext(ctx, d.texts("")); err != nil {
+	if _, err = d.db.ExecContext(ctx, d.prepareSQL("")); err != nil {
 		return nil, errors.Join(err, store.Close())
 	}
 	return d, nil
 }
 
-// losing is a SQLite store that can simulate a lost commit response. If lose is
+// losingSQLiteStore is a SQLite store that can simulate a lost commit response. If lose is
 // set, the next successful commit returns dedup.ErrCommitUnknown.
-type losing struct {
+type losingSQLiteStore struct {
 	*sqlite.Store
 	lose atomic.Bool
 }
 
-func (l *losing) Transact(ctx context.Context, f func(*sql.Tx) error) error {
+func (l *losingSQLiteStore) Transact(ctx context.Context, f func(*sql.Tx) error) error {
 	err := l.Store.Transact(ctx, f)
 	if err == nil && l.lose.Swap(false) {
 		return fmt.Errorf("%w (simulated by the probe)", dedup.ErrCommitUnknown)

@@ -73,10 +73,10 @@ type database struct {
 	close func() error
 }
 
-// texts sets the statements insert, call and count, and returns the statement
+// prepareSQL sets the statements insert, call and count, and returns the statement
 // that creates the table of effects. schema is a prefix for the table's name,
 // such as "name.", or "".
-func (d *database) texts(schema string) (create string) {
+func (d *database) prepareSQL(schema string) (create string) {
 	table := schema + "onceline_effect"
 	d.insert = "INSERT INTO " + table + " (id) VALUES ($1)"
 	d.call = "INSERT INTO " + table + " (id, key) VALUES ($1, $2) ON CONFLICT DO NOTHING"
@@ -88,7 +88,7 @@ func (d *database) texts(schema string) (create string) {
 // records. losing returns the flag that makes the store lose its next response.
 type sqlKind interface {
 	apply(ctx context.Context, m message, step func(conformance.Step)) error
-	losing() *atomic.Bool
+	loseResponseFlag() *atomic.Bool
 }
 
 // message is a message to apply, with its position in the broker.
@@ -110,11 +110,11 @@ func (g *sqlGuard) Apply(ctx context.Context, m broker.Message, at broker.Positi
 }
 
 // LoseAnswer implements [conformance.Guard].
-func (g *sqlGuard) LoseAnswer() func() bool { return arm(g.kind.losing()) }
+func (g *sqlGuard) LoseAnswer() func() bool { return armLostResponse(g.kind.loseResponseFlag()) }
 
-// arm sets lose. It returns a function that reports whether lose has been
+// armLostResponse sets lose. It returns a function that reports whether lose has been
 // cleared since, which means that a response was lost.
-func arm(lose *atomic.Bool) func() bool {
+func armLostResponse(lose *atomic.Bool) func() bool {
 	lose.Store(true)
 	return func() bool { return !lose.Load() }
 }
@@ -127,11 +127,11 @@ func (g *sqlGuard) Effects(ctx context.Context, id string) (n int, err error) {
 // Close implements [conformance.Guard].
 func (g *sqlGuard) Close() error { return g.close() }
 
-// answer converts a store's outcome into the result of
+// toApplyResult converts a store's outcome into the result of
 // [conformance.Guard.Apply]. That is nil if the message may be acked, ErrParked
 // if its call needs reconciliation, and ErrAgain if it should be retried. Any
 // other outcome is a plain error.
-func answer(outcome dedup.Outcome, err error) error {
+func toApplyResult(outcome dedup.Outcome, err error) error {
 	switch {
 	case outcome.OK():
 		return nil
