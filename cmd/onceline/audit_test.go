@@ -63,8 +63,8 @@ func shop(t *testing.T, sent bool) []string {
 	return args
 }
 
-// TestAuditExample: the page's example prints what the page says.
-func TestAuditExample(t *testing.T) {
+// TestAuditPrintsTheOutputShownInTheGuide: the page's example prints what the page says.
+func TestAuditPrintsTheOutputShownInTheGuide(t *testing.T) {
 	t.Parallel()
 	stdout, stderr, code := onceline(t.Context(), shop(t, true)...)
 	if code != report.ExitDifference || stderr != "" {
@@ -80,7 +80,7 @@ func TestAuditExample(t *testing.T) {
 	}
 }
 
-func TestAuditHistory(t *testing.T) {
+func TestAuditReadsAMessageHistoryFile(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("TMPDIR", dir)
 	file := filepath.Join(dir, "events.jsonl")
@@ -105,7 +105,7 @@ func TestAuditHistory(t *testing.T) {
 	}
 }
 
-func TestAuditUsage(t *testing.T) {
+func TestAuditRejectsWrongCommandLines(t *testing.T) {
 	t.Parallel()
 	dead := testnet.Refusing(t)
 	db := shop(t, true)[2]
@@ -153,8 +153,8 @@ func TestAuditUsage(t *testing.T) {
 	}
 }
 
-// TestAuditInterrupted: what could not be looked at is no clean result.
-func TestAuditInterrupted(t *testing.T) {
+// TestInterruptedAuditIsNotReportedAsClean: what could not be looked at is no clean result.
+func TestInterruptedAuditIsNotReportedAsClean(t *testing.T) {
 	t.Parallel()
 	args := shop(t, false)
 	ctx, cancel := context.WithCancel(t.Context())

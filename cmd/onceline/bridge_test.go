@@ -27,9 +27,9 @@ func bridged(t *testing.T) (stack *localstack.Stack, rabbit, nats string) {
 	return stack, stack.URL(localstack.RabbitMQName), stack.URL(localstack.NATSName)
 }
 
-// TestBridgeBothWays: what is moved in one direction isn't moved back, is refused by the
+// TestBridgesInBothDirectionsDoNotLoopMessages: what is moved in one direction isn't moved back, is refused by the
 // far side or dead-lettered, and the numbers and exit codes say so.
-func TestBridgeBothWays(t *testing.T) {
+func TestBridgesInBothDirectionsDoNotLoopMessages(t *testing.T) {
 	t.Parallel()
 	_, rabbit, nats := bridged(t)
 	run := func(code int, args ...string) (stdout, stderr string) {
@@ -91,9 +91,9 @@ func TestBridgeBothWays(t *testing.T) {
 	}
 }
 
-// TestBridgeThroughDatabase: the messages are in the outbox, and "onceline relay" or the
+// TestBridgeWithInboxSendsThroughTheOutbox: the messages are in the outbox, and "onceline relay" or the
 // bridge itself sends them.
-func TestBridgeThroughDatabase(t *testing.T) {
+func TestBridgeWithInboxSendsThroughTheOutbox(t *testing.T) {
 	t.Parallel()
 	_, rabbit, nats := bridged(t)
 	path := filepath.Join(t.TempDir(), "bridge.db")
@@ -131,9 +131,9 @@ func TestBridgeThroughDatabase(t *testing.T) {
 	}
 }
 
-// TestBridgeCopies: what goes to Kafka without an inbox, or around its transactions, is
+// TestBridgeToKafkaNeedsCopiesFlagWithoutTransactions: what goes to Kafka without an inbox, or around its transactions, is
 // announced as copies, and refused unless they are asked for; with an inbox there are none.
-func TestBridgeCopies(t *testing.T) {
+func TestBridgeToKafkaNeedsCopiesFlagWithoutTransactions(t *testing.T) {
 	t.Parallel()
 	stack, err := localstack.Start(t.Context(), localstack.NATSName, localstack.KafkaName)
 	if err != nil {
@@ -164,7 +164,7 @@ func TestBridgeCopies(t *testing.T) {
 	}
 }
 
-func TestBridgeUsage(t *testing.T) {
+func TestBridgeRejectsWrongCommandLines(t *testing.T) {
 	t.Parallel()
 	dead := testnet.Refusing(t)
 	good := map[string]string{"--from": "mem://bridge-usage", "--subscription": "orders/bridge", "--to": "mem://bridge-usage-far", "--topic": "orders"}

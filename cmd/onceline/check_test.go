@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestCheckCommand: the file's anomalies, its exit codes, and what is no history.
-func TestCheckCommand(t *testing.T) {
+// TestCheckReportsAnomaliesAndRejectsOtherFiles: the file's anomalies, its exit codes, and what is no history.
+func TestCheckReportsAnomaliesAndRejectsOtherFiles(t *testing.T) {
 	t.Parallel()
 	const lines = `{"at":1,"kind":"publish","id":"a"}
 {"at":2,"kind":"receipt","id":"a","verdict":"Stored"}
@@ -61,8 +61,8 @@ func TestCheckCommand(t *testing.T) {
 	}
 }
 
-// TestCheckOfAReport: what a probe records is a history that can be checked.
-func TestCheckOfAReport(t *testing.T) {
+// TestCheckReadsAProbesHistoryFromAReport: what a probe records is a history that can be checked.
+func TestCheckReadsAProbesHistoryFromAReport(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	if _, stderr, code := onceline(t.Context(), "verify", "--broker", "memory", "--claim", "effect.crash-after-effect", "--claim", "settle.answer", "--claim", "settle.durable", "--out", dir); code != 0 {

@@ -115,7 +115,7 @@ func stuckOutbox(t *testing.T) string {
 	return path
 }
 
-func TestRelayStatsAndList(t *testing.T) {
+func TestRelayStatsAndListShowAStuckOutbox(t *testing.T) {
 	t.Parallel()
 	from := stuckOutbox(t)
 	for _, c := range []struct {

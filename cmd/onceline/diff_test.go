@@ -12,7 +12,7 @@ import (
 	"github.com/onceline/onceline/conformance/report"
 )
 
-func TestDiff(t *testing.T) {
+func TestDiffShowsChangedGuarantees(t *testing.T) {
 	t.Parallel()
 	stdout, stderr, code := onceline(t.Context(), "diff", "sqs-fifo", "sqs-standard")
 	for _, want := range []string{"▼ weaker   publish.dedup.lost-response: once → twice", "From sqs-fifo", "▼ weaker   deliver.order.key: over-redelivery → none",
@@ -32,7 +32,7 @@ func TestDiff(t *testing.T) {
 	}
 }
 
-func TestDiffRequires(t *testing.T) {
+func TestDiffFailsIfARequirementIsNotMet(t *testing.T) {
 	t.Parallel()
 	_, stderr, code := onceline(t.Context(), "diff", "sqs-fifo", "sqs-standard", "--require", "publish.dedup.lost-response=once")
 	if code != report.ExitDifference || !strings.Contains(stderr, "a requirement is not met: sqs-standard answers publish.dedup.lost-response with twice") {
@@ -43,7 +43,7 @@ func TestDiffRequires(t *testing.T) {
 	}
 }
 
-func TestDiffOfReports(t *testing.T) {
+func TestDiffComparesReportFiles(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	write := func(name, observed string) string {
@@ -86,9 +86,9 @@ func TestDiffOfReports(t *testing.T) {
 	}
 }
 
-// TestDiffCannotTell: targets that were not reached have no answers, which is no sign
+// TestDiffIsInconclusiveWithoutAnswers: targets that were not reached have no answers, which is no sign
 // that nothing changes; nor is a report that can't be read.
-func TestDiffCannotTell(t *testing.T) {
+func TestDiffIsInconclusiveWithoutAnswers(t *testing.T) {
 	t.Parallel()
 	r := report.Report{Targets: []report.Target{
 		{Name: "gone", Broker: "a", Kind: report.KindLocal, Error: "connection refused"},

@@ -11,7 +11,7 @@ import (
 	"github.com/onceline/onceline/localstack"
 )
 
-func TestDiscover(t *testing.T) {
+func TestDiscoverPrintsTheBoundaryOfARunningBroker(t *testing.T) {
 	t.Parallel()
 	e, err := localstack.StartNATS(t.Context())
 	if err != nil {

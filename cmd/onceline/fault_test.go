@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestFault(t *testing.T) {
+func TestFaultAddsListsAndRemovesFaults(t *testing.T) {
 	t.Parallel()
 	u := startUp(t, "sqs", "nats", "--free-ports")
 	defer u.stop()

@@ -61,7 +61,7 @@ func runFileCases(t *testing.T, cases []fileCase) {
 	}
 }
 
-func TestAuditFileForms(t *testing.T) {
+func TestAuditReadsEachFileFormat(t *testing.T) {
 	t.Parallel()
 	const (
 		cmd     = "audit --effects FILE --key invoice --applied booked"
@@ -118,7 +118,7 @@ func TestAuditFileForms(t *testing.T) {
 	})
 }
 
-func TestCheckFileForms(t *testing.T) {
+func TestCheckReadsEachFileFormat(t *testing.T) {
 	t.Parallel()
 	const (
 		cmd   = "check --drained FILE"
@@ -149,7 +149,7 @@ func TestCheckFileForms(t *testing.T) {
 	})
 }
 
-func TestPubInputForms(t *testing.T) {
+func TestPubReadsEachInputFormat(t *testing.T) {
 	t.Parallel()
 	const latin = "{\"id\":\"B\xe4r\",\"body\":\"a\"}\n{\"id\":\"B\xf6r\",\"body\":\"b\"}\n"
 	asJSON := messages.Input{JSON: true}

@@ -70,7 +70,7 @@ func TestStatsReportsBacklogAndDeadLetters(t *testing.T) {
 	})
 }
 
-func TestDeadLettersListFilters(t *testing.T) {
+func TestDeadLettersListAppliesEachFilter(t *testing.T) {
 	t.Parallel()
 	inMemory(t, func(s shell) {
 		s.deadLetter("orders", "timeout", "a", "b,c")

@@ -40,7 +40,7 @@ func onceline(ctx context.Context, args ...string) (stdout, stderr string, code 
 	return out.String(), err.String(), code
 }
 
-func TestUsage(t *testing.T) {
+func TestWrongCommandLinesNameTheMistake(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		args []string
@@ -83,7 +83,7 @@ func TestUsage(t *testing.T) {
 	}
 }
 
-func TestHelp(t *testing.T) {
+func TestEachCommandPrintsHelp(t *testing.T) {
 	t.Parallel()
 	if stdout, _, code := onceline(t.Context(), "help", "urls"); code != 0 || !strings.Contains(stdout, "servicebus://") {
 		t.Errorf("exit %d: %s", code, stdout)
@@ -101,7 +101,7 @@ func TestHelp(t *testing.T) {
 	}
 }
 
-func TestClaims(t *testing.T) {
+func TestClaimsListsEveryClaim(t *testing.T) {
 	t.Parallel()
 	stdout, _, code := onceline(t.Context(), "claims", "--json")
 	var cs []struct {
@@ -125,7 +125,7 @@ func TestClaims(t *testing.T) {
 	}
 }
 
-func TestExplain(t *testing.T) {
+func TestExplainPrintsDeclaredAnswersWithSources(t *testing.T) {
 	t.Parallel()
 	stdout, _, code := onceline(t.Context(), "explain", "kafka", "--all")
 	if code != 0 || !strings.Contains(stdout, "kafka-group: ") || !strings.Contains(stdout, "kafka-share: ") ||
@@ -139,16 +139,16 @@ func TestExplain(t *testing.T) {
 	}
 }
 
-func TestVersion(t *testing.T) {
+func TestVersionPrintsTheProgramName(t *testing.T) {
 	t.Parallel()
 	if stdout, _, code := onceline(t.Context(), "version"); code != 0 || !strings.HasPrefix(stdout, "onceline ") {
 		t.Errorf("exit %d: %s", code, stdout)
 	}
 }
 
-// TestFullOutput: what could not be printed is said, by each command that prints, and is
+// TestCommandsFailIfOutputCannotBeWritten: what could not be printed is said, by each command that prints, and is
 // no success.
-func TestFullOutput(t *testing.T) {
+func TestCommandsFailIfOutputCannotBeWritten(t *testing.T) {
 	t.Parallel()
 	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
 	if err != nil {
@@ -173,9 +173,9 @@ func TestFullOutput(t *testing.T) {
 	}
 }
 
-// TestExitCodes: the help says what they mean for all commands, and each command that has
+// TestHelpExplainsExitCodesConsistently: the help says what they mean for all commands, and each command that has
 // some of its own says so in the same words.
-func TestExitCodes(t *testing.T) {
+func TestHelpExplainsExitCodesConsistently(t *testing.T) {
 	t.Parallel()
 	stdout, _, code := onceline(t.Context(), "help")
 	for _, want := range []string{"Exit codes:", "\n  0 ", "\n  1 ", "\n  2 ", "\n  3 "} {
@@ -191,8 +191,8 @@ func TestExitCodes(t *testing.T) {
 	}
 }
 
-// TestNamesOfAllTargets: what can be asked can be looked up.
-func TestNamesOfAllTargets(t *testing.T) {
+// TestEveryTargetNameCanBeLookedUp: what can be asked can be looked up.
+func TestEveryTargetNameCanBeLookedUp(t *testing.T) {
 	t.Parallel()
 	for _, name := range append(targets.Names(targets.Compose()), targets.Local(nil)[0].Name) {
 		if stdout, stderr, code := onceline(t.Context(), "explain", name); code != 0 || !strings.Contains(stdout, "Hop 2") {

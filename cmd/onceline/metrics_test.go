@@ -20,9 +20,9 @@ import (
 	"github.com/onceline/onceline/dedup/sqlite"
 )
 
-// TestRelayMetrics: what a relay does and what waits is there for Prometheus while it
+// TestRelayServesPrometheusMetricsWhileRunning: what a relay does and what waits is there for Prometheus while it
 // runs, by the names that docs/operations has alerts for, and each publish is told.
-func TestRelayMetrics(t *testing.T) {
+func TestRelayServesPrometheusMetricsWhileRunning(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "shop.db")
 	store, err := sqlite.Open(t.Context(), path, sqlite.Options{})
 	if err != nil {

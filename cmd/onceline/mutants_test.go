@@ -15,7 +15,7 @@ import (
 	"github.com/onceline/onceline/conformance/report"
 )
 
-func TestMutantsOfABroker(t *testing.T) {
+func TestMutantsRunsOnlyTheSelectedBroker(t *testing.T) {
 	t.Parallel()
 	want := 0
 	for _, b := range targets.Mutants() {
@@ -38,7 +38,7 @@ func TestMutantsOfABroker(t *testing.T) {
 	}
 }
 
-func TestMutantsJSON(t *testing.T) {
+func TestMutantsPrintsItsResultAsJSON(t *testing.T) {
 	t.Parallel()
 	stdout, stderr, code := onceline(t.Context(), "mutants", "--broker", "servicebus-sessions", "--json")
 	var s score
@@ -53,7 +53,7 @@ func TestMutantsJSON(t *testing.T) {
 	}
 }
 
-func TestMutantsList(t *testing.T) {
+func TestMutantsListsWithoutRunning(t *testing.T) {
 	t.Parallel()
 	stdout, _, code := onceline(t.Context(), "mutants", "--list")
 	for _, m := range conformance.AllMutants() {
@@ -71,7 +71,7 @@ func TestMutantsList(t *testing.T) {
 	}
 }
 
-func TestMutantsUsage(t *testing.T) {
+func TestMutantsRejectsWrongCommandLines(t *testing.T) {
 	t.Parallel()
 	for _, args := range [][]string{{"--broker", "pulsar"}, {"--timeout", "0s"}, {"--parallel", "0"}, {"memory"}} {
 		if _, stderr, code := onceline(t.Context(), append([]string{"mutants"}, args...)...); code != report.ExitUsage || stderr == "" {
@@ -80,7 +80,7 @@ func TestMutantsUsage(t *testing.T) {
 	}
 }
 
-func TestMutantsInterrupted(t *testing.T) {
+func TestInterruptedMutantsAreUndecided(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -91,7 +91,7 @@ func TestMutantsInterrupted(t *testing.T) {
 }
 
 // A survivor counts for more than one that nobody could decide.
-func TestMutantsScore(t *testing.T) {
+func TestSurvivingMutantOutweighsAnUndecidedOne(t *testing.T) {
 	t.Parallel()
 	m := conformance.Mutant{Name: "hides", Layer: "settle", Claim: boundary.SettleFinal}
 	killed := conformance.Trial{Mutant: m, Target: "memory", Declared: "final", Observed: "redelivered", Killed: true}

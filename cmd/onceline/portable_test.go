@@ -99,7 +99,7 @@ func checkCapabilities(t *testing.T, url string) {
 	}
 }
 
-func TestPubDelayAndProperties(t *testing.T) {
+func TestPubSetsDelayAndProperties(t *testing.T) {
 	t.Parallel()
 	inMemory(t, func(s shell) {
 		const sub, pub = "sub --url URL --topic orders --group billing --ensure --json", "pub --url URL --topic orders"
@@ -132,7 +132,7 @@ func TestBridgeTakesCloudEventIDs(t *testing.T) {
 	})
 }
 
-func TestRedriveFailures(t *testing.T) {
+func TestRedriveReportsWrongFlagsAndBrokerErrors(t *testing.T) {
 	t.Parallel()
 	inMemory(t, func(s shell) {
 		const sub, redrive = "sub --url URL --topic orders --group billing --dead-letter dead --ensure --settle dead-letter", "redrive --url URL --topic orders"

@@ -47,7 +47,7 @@ func startNATS(t *testing.T) string {
 	return e.URL()
 }
 
-func TestPubSub(t *testing.T) {
+func TestSubReceivesWhatPubPublished(t *testing.T) {
 	t.Parallel()
 	inMemory(t, func(s shell) {
 		t, url := s.T, s.url
@@ -104,7 +104,7 @@ func TestPubSub(t *testing.T) {
 	})
 }
 
-func TestPubRefused(t *testing.T) {
+func TestPubFailsIfAMessageIsRefused(t *testing.T) {
 	t.Parallel()
 	inMemory(t, func(s shell) {
 		t, url := s.T, s.url
@@ -127,7 +127,7 @@ func TestPubRefused(t *testing.T) {
 	})
 }
 
-func TestPubSubUsage(t *testing.T) {
+func TestPubAndSubRejectWrongCommandLines(t *testing.T) {
 	t.Setenv(urlEnv, "")
 	dead := testnet.Refusing(t)
 	for _, c := range []struct {
@@ -157,7 +157,7 @@ func TestPubSubUsage(t *testing.T) {
 	}
 }
 
-func TestSubNotFound(t *testing.T) {
+func TestSubFailsOnAMissingSubscription(t *testing.T) {
 	t.Parallel()
 	inMemory(t, func(s shell) {
 		t, url := s.T, s.url
@@ -273,8 +273,8 @@ type broken struct{}
 
 func (broken) Write([]byte) (int, error) { return 0, errBroken }
 
-// TestPubOldEvents: the time of a message that is read says nothing of the window.
-func TestPubOldEvents(t *testing.T) {
+// TestPubAcceptsMessagesOlderThanTheDedupWindow: the time of a message that is read says nothing of the window.
+func TestPubAcceptsMessagesOlderThanTheDedupWindow(t *testing.T) {
 	t.Parallel()
 	inMemory(t, func(s shell) {
 		t, url := s.T, s.url
@@ -286,8 +286,8 @@ func TestPubOldEvents(t *testing.T) {
 	})
 }
 
-// TestSubDeadLetters: the settings of --ensure reach the broker.
-func TestSubDeadLetters(t *testing.T) {
+// TestSubEnsureAppliesDeadLetterSettings: the settings of --ensure reach the broker.
+func TestSubEnsureAppliesDeadLetterSettings(t *testing.T) {
 	t.Parallel()
 	inMemory(t, func(s shell) {
 		t, url := s.T, s.url

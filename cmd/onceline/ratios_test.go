@@ -8,7 +8,7 @@ import (
 	"github.com/onceline/onceline/conformance/report"
 )
 
-func TestRatios(t *testing.T) {
+func TestRatiosListsAndMeasuresPromises(t *testing.T) {
 	stdout, stderr, code := onceline(t.Context(), "ratios", "--list")
 	if lines := strings.Count(stdout, "\n"); code != 0 || stderr != "" || lines != len(ratios.Promises())+1 || !strings.Contains(stdout, "≥ 15 ×") {
 		t.Errorf("exit %d, %d lines: %s%s", code, lines, stdout, stderr)

@@ -16,7 +16,7 @@ func TestReferenceIsCurrent(t *testing.T) {
 	}
 }
 
-func TestReference(t *testing.T) {
+func TestReferenceCheckDetectsOutdatedPages(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	if _, stderr, code := onceline(t.Context(), "reference", dir); code != 0 {

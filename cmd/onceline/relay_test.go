@@ -70,7 +70,7 @@ func (w *watched) waitFor(t testing.TB, text string) {
 	}
 }
 
-func TestRelay(t *testing.T) {
+func TestRelayPublishesFromSQLite(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "shop.db")
 	store, err := sqlite.Open(t.Context(), path, sqlite.Options{})
@@ -81,7 +81,7 @@ func TestRelay(t *testing.T) {
 	relays[*sql.Tx](t, store, path)
 }
 
-func TestRelayPostgres(t *testing.T) {
+func TestRelayPublishesFromPostgres(t *testing.T) {
 	t.Parallel()
 	if !slices.Contains(strings.Split(os.Getenv("ONCELINE_REQUIRE"), ","), "postgres") {
 		t.Skip("needs a PostgreSQL server: set ONCELINE_REQUIRE=postgres")
@@ -113,7 +113,7 @@ func TestRelayPostgres(t *testing.T) {
 	relays[pgx.Tx](t, store, db.URL(), "--schema", "shop")
 }
 
-func TestRelayMariaDB(t *testing.T) {
+func TestRelayPublishesFromMariaDB(t *testing.T) {
 	if !slices.Contains(strings.Split(os.Getenv("ONCELINE_REQUIRE"), ","), "mariadb") {
 		t.Skip("needs a MariaDB server: set ONCELINE_REQUIRE=mariadb")
 	}
@@ -239,7 +239,7 @@ type failing struct{}
 
 func (failing) Write([]byte) (int, error) { return 0, errors.New("no reader") }
 
-func TestRelayUsage(t *testing.T) {
+func TestRelayRejectsWrongCommandLines(t *testing.T) {
 	t.Parallel()
 	dead := testnet.Refusing(t)
 	path := filepath.Join(t.TempDir(), "shop.db")
@@ -283,8 +283,8 @@ func TestRelayUsage(t *testing.T) {
 	}
 }
 
-// TestRelayTransactor: the messages are in Kafka once, whichever relay sends which.
-func TestRelayTransactor(t *testing.T) {
+// TestTransactionalRelaysStoreEachMessageOnce: the messages are in Kafka once, whichever relay sends which.
+func TestTransactionalRelaysStoreEachMessageOnce(t *testing.T) {
 	k, err := localstack.StartKafka(t.Context(), localstack.KafkaTopics(1, "orders"))
 	if err != nil {
 		t.Fatal(err)

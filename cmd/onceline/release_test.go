@@ -8,8 +8,8 @@ import (
 	"github.com/onceline/onceline/cmd/onceline/targets"
 )
 
-// TestReleases: no target is told of by the answers of a release that it doesn't run.
-func TestReleases(t *testing.T) {
+// TestTargetsUseTheAnswersOfTheirOwnRelease: no target is told of by the answers of a release that it doesn't run.
+func TestTargetsUseTheAnswersOfTheirOwnRelease(t *testing.T) {
 	t.Parallel()
 	const fenced = " --require fence.zombie=refused"
 	for _, c := range []struct {

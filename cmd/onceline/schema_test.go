@@ -8,7 +8,7 @@ import (
 	"github.com/onceline/onceline/conformance/report"
 )
 
-func TestSchema(t *testing.T) {
+func TestSchemaPrintsTheSelectedMigrations(t *testing.T) {
 	heading := regexp.MustCompile(`(?m)^-- Onceline migration (\d+):`)
 	for _, c := range []struct {
 		args     string

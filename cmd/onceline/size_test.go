@@ -8,10 +8,10 @@ import (
 	"github.com/onceline/onceline/conformance/report"
 )
 
-// TestSize: a payments consumer of 2,000 messages a second, 0.05 % of whose publishes
+// TestSizeEstimatesMarkersAndDuplicates: a payments consumer of 2,000 messages a second, 0.05 % of whose publishes
 // are sent again, restarted twenty times a day and committing every five seconds, with
 // an illustrative 120 bytes per marker.
-func TestSize(t *testing.T) {
+func TestSizeEstimatesMarkersAndDuplicates(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		args []string

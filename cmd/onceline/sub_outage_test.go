@@ -27,7 +27,7 @@ func (silent) OpenPublisher(ctx context.Context, _ string, _ ...broker.Publisher
 	return nil, ctx.Err()
 }
 
-func TestSubTellsADeadBrokerFromAnEmptyQueue(t *testing.T) {
+func TestSubDistinguishesADeadBrokerFromAnEmptyQueue(t *testing.T) {
 	t.Parallel()
 	inMemory(t, func(s shell) {
 		s.run(0, "", "sub --url URL --topic orders --group billing --ensure")

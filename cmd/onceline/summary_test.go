@@ -26,7 +26,7 @@ func TestExplainFitsOneScreen(t *testing.T) {
 	}
 }
 
-func TestExplainClaim(t *testing.T) {
+func TestExplainPrintsOnlyTheSelectedClaim(t *testing.T) {
 	t.Parallel()
 	stdout, _, code := onceline(t.Context(), "explain", "nats", "--claim", "settle.durable")
 	if code != 0 || !strings.Contains(stdout, "settle.durable: redelivered") || strings.Contains(stdout, "publish.") {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestTargets(t *testing.T) {
+func TestTargetsListsEmbeddedLocalAndComposeTargets(t *testing.T) {
 	t.Parallel()
 	stdout, stderr, code := onceline(t.Context(), "targets")
 	for _, want := range []string{"sqs-fifo ", "nats-3 ", "--local", "--compose"} {

@@ -15,9 +15,9 @@ import (
 	"github.com/onceline/onceline/localstack"
 )
 
-// TestContextTravelsEverywhere: on each broker the span of a handler belongs to the
+// TestTraceContextReachesTheHandlerOnEveryBroker: on each broker the span of a handler belongs to the
 // trace in which the message was sent, and is the child of the span that sent it.
-func TestContextTravelsEverywhere(t *testing.T) {
+func TestTraceContextReachesTheHandlerOnEveryBroker(t *testing.T) {
 	stack, err := localstack.Start(t.Context())
 	if err != nil {
 		t.Fatal(err)

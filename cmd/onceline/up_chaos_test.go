@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestUpChaos(t *testing.T) {
+func TestUpInjectsFaultsOnlyWithChaos(t *testing.T) {
 	for _, c := range []struct {
 		args []string
 		on   bool
@@ -59,7 +59,7 @@ func TestUpChaosNeedsASeed(t *testing.T) {
 }
 
 // internal/chaos tests the results of a check, and examples/billing-python their exit codes.
-func TestUpServiceWithoutResult(t *testing.T) {
+func TestUpReportsAServiceTestWithoutAResult(t *testing.T) {
 	for _, c := range []struct {
 		args []string
 		code int

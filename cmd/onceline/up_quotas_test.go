@@ -11,7 +11,7 @@ import (
 	"github.com/onceline/onceline/localstack/servicebus"
 )
 
-func TestUpQuotas(t *testing.T) {
+func TestUpThrottlesOnlyWithQuotasOrChaos(t *testing.T) {
 	for _, c := range []struct {
 		args []string
 		on   bool

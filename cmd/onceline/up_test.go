@@ -75,8 +75,8 @@ func (u *up) stop() {
 	}
 }
 
-// TestUp: all brokers, each with a URL at which pub and sub work.
-func TestUp(t *testing.T) {
+// TestUpPrintsAWorkingURLForEveryBroker: all brokers, each with a URL at which pub and sub work.
+func TestUpPrintsAWorkingURLForEveryBroker(t *testing.T) {
 	t.Parallel()
 	u := startUp(t, "--free-ports", "--verbose")
 	t.Cleanup(u.stop)
@@ -111,7 +111,7 @@ func TestUp(t *testing.T) {
 	}
 }
 
-func TestUpPorts(t *testing.T) {
+func TestUpUsesTheRequestedPortOrFails(t *testing.T) {
 	t.Parallel()
 	// Below the ephemeral range, so that nothing else gets the port once it is closed.
 	var l net.Listener
@@ -154,8 +154,8 @@ func TestUpPorts(t *testing.T) {
 	}
 }
 
-// TestUsualPorts: what is taken is left alone, and no two brokers get one port.
-func TestUsualPorts(t *testing.T) {
+// TestDefaultPortsSkipTakenPortsAndDoNotCollide: what is taken is left alone, and no two brokers get one port.
+func TestDefaultPortsSkipTakenPortsAndDoNotCollide(t *testing.T) {
 	t.Parallel()
 	taken := map[int]bool{}
 	rabbit, bus := freeDefaultPorts("127.0.0.1", localstack.RabbitMQName, taken), freeDefaultPorts("127.0.0.1", localstack.ServiceBusName, taken)
@@ -182,7 +182,7 @@ func TestUpRemovesStaleReadyFile(t *testing.T) {
 	}
 }
 
-func TestUpReadyFileFails(t *testing.T) {
+func TestUpFailsIfTheReadyFileCannotBeWritten(t *testing.T) {
 	t.Parallel()
 	code := run(t.Context(), []string{"up", "sqs", "--free-ports", "--ready-file", filepath.Join(t.TempDir(), "no", "such", "folder")}, io.Discard, io.Discard)
 	if code != report.ExitUnknown {
@@ -190,7 +190,7 @@ func TestUpReadyFileFails(t *testing.T) {
 	}
 }
 
-func TestShellQuote(t *testing.T) {
+func TestShellQuoteQuotesOnlySpecialCharacters(t *testing.T) {
 	t.Parallel()
 	for in, want := range map[string]string{
 		"http://127.0.0.1:1/a_b": "http://127.0.0.1:1/a_b",
@@ -203,7 +203,7 @@ func TestShellQuote(t *testing.T) {
 	}
 }
 
-func TestUpConfig(t *testing.T) {
+func TestUpAppliesTheConfigFile(t *testing.T) {
 	t.Parallel()
 	u := startUp(t, "--free-ports", "--env", "--config", "../../localstack/configfile/testdata/onceline.yaml")
 	defer u.stop()

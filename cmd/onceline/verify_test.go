@@ -12,7 +12,7 @@ import (
 	"github.com/onceline/onceline/internal/testnet"
 )
 
-func TestVerifyWithout(t *testing.T) {
+func TestVerifySkipsTargetsNamedByWithout(t *testing.T) {
 	t.Parallel()
 	args := []string{"verify", "--json", "--out", t.TempDir(), "--broker", "sqs", "--claim", "settle.answer", "--without"}
 	stdout, stderr, code := onceline(t.Context(), append(args, "sqs-fifo*,sqs-sns*")...)
@@ -34,7 +34,7 @@ func TestVerifyWithout(t *testing.T) {
 	}
 }
 
-func TestVerify(t *testing.T) {
+func TestVerifyPrintsAnswersAndWritesReportFiles(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "report")
 	stdout, stderr, code := onceline(t.Context(), "verify", "--broker", "memory", "--seed", "5", "--out", dir, "--matrix")
@@ -61,7 +61,7 @@ func TestVerify(t *testing.T) {
 	}
 }
 
-func TestVerifyJSON(t *testing.T) {
+func TestVerifyPrintsTheReportAsJSON(t *testing.T) {
 	t.Parallel()
 	stdout, _, code := onceline(t.Context(), "verify", "--broker", "memory", "--claim", "publish.dedup.*", "--json", "--out", t.TempDir())
 	r, err := report.ReadJSON(strings.NewReader(stdout))
@@ -73,7 +73,7 @@ func TestVerifyJSON(t *testing.T) {
 	}
 }
 
-func TestVerifyUnreachable(t *testing.T) {
+func TestVerifyIsInconclusiveForAnUnreachableBroker(t *testing.T) {
 	t.Parallel()
 	dead := testnet.Refusing(t)
 	// Both hosts belong to one target.
@@ -88,7 +88,7 @@ func TestVerifyUnreachable(t *testing.T) {
 }
 
 // A folder that can't be written to is found before the run, not after it.
-func TestVerifyOut(t *testing.T) {
+func TestVerifyRejectsAnUnwritableOutDirectoryBeforeRunning(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
@@ -101,7 +101,7 @@ func TestVerifyOut(t *testing.T) {
 	}
 }
 
-func TestVerifyInterrupted(t *testing.T) {
+func TestInterruptedVerifyIsInconclusive(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()

@@ -9,8 +9,8 @@ import (
 	"github.com/onceline/onceline/internal/bubbletest"
 )
 
-// TestTimersDueAtOnce is what crashes the race detector in a bubble of synctest's own.
-func TestTimersDueAtOnce(t *testing.T) {
+// TestSimultaneousTimersDoNotCrashTheRaceDetector is what crashes the race detector in a bubble of synctest's own.
+func TestSimultaneousTimersDoNotCrashTheRaceDetector(t *testing.T) {
 	before := runtime.GOMAXPROCS(0)
 	var bubbles sync.WaitGroup
 	for range 2 {

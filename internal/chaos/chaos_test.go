@@ -22,7 +22,7 @@ func hits(seed uint64, opportunities int, sparse bool) (at []int) {
 	return at
 }
 
-func TestSchedule(t *testing.T) {
+func TestSeedDeterminesTheSchedule(t *testing.T) {
 	for seed := range uint64(100) {
 		at := hits(seed, 200, false)
 		if !slices.Equal(at, hits(seed, 200, false)) || slices.Equal(at, hits(seed+1, 200, false)) {

@@ -30,7 +30,7 @@ func matches(got string, err error, want string) bool {
 	return err == nil && got == want
 }
 
-func TestDecode(t *testing.T) {
+func TestDecodeConvertsEachEncodingToUTF8(t *testing.T) {
 	for _, c := range []struct{ in, encoding, want string }{
 		{"", "", ""},
 		{"\ufeffä", "windows-1252", "ä"},
@@ -122,7 +122,7 @@ func try(t *testing.T, read func(io.Reader) (string, error), samples []sample) {
 	}
 }
 
-func TestGuessLines(t *testing.T) {
+func TestLinesAreDecodedAsTextOnlyIfTheyLookLikeText(t *testing.T) {
 	try(t, readGuessed, []sample{
 		{"\ufeffa\r\n\r\nb", "a  b"},
 		{"a\nb\r\n", "a b\r"},
@@ -153,7 +153,7 @@ var tables = []sample{
 	{"\n\n", "error: empty"},
 }
 
-func TestTable(t *testing.T) { try(t, readTable, tables) }
+func TestTableReadsEachFormatOrNamesTheError(t *testing.T) { try(t, readTable, tables) }
 
 var documents = []sample{
 	{"{\"id\":1}\r\n\n\ufeff{\"ID\":\"\\u00e4\"}", "1:1 3:ä"},
@@ -173,7 +173,7 @@ var documents = []sample{
 	{`{"events":[]}{"id":1}`, "error: more text follows"},
 }
 
-func TestJSON(t *testing.T) { try(t, readJSON, documents) }
+func TestJSONReadsEachLayoutOrNamesTheError(t *testing.T) { try(t, readJSON, documents) }
 
 // endless repeats a text forever.
 type endless string
@@ -221,7 +221,7 @@ func TestReadsNoFurtherThanTheLine(t *testing.T) {
 	}
 }
 
-func TestTimes(t *testing.T) {
+func TestTimesParseEachFormatOrNameTheError(t *testing.T) {
 	const noon = "2025-06-14T12:00:00Z"
 	for _, c := range []struct {
 		times  Times

@@ -32,7 +32,7 @@ func TestStoredFormIsUnchanged(t *testing.T) {
 	}
 }
 
-func TestContentTellsRetriesFromOtherMessages(t *testing.T) {
+func TestContentIDDistinguishesRetriesFromOtherMessages(t *testing.T) {
 	first := marked(t, sent(), "order:17", "orders").ContentID()
 	header := func(name string) func(*broker.Message) {
 		return func(m *broker.Message) { m.Headers = append(m.Headers, broker.Header{Key: name, Value: "2"}) }

@@ -52,8 +52,8 @@ func chaosMode(name string) sim.Mode {
 	return m
 }
 
-// TestChaos checks that each broker misbehaves as its boundary allows, and no worse.
-func TestChaos(t *testing.T) {
+// TestChaosStaysWithinTheDeclaredBoundary checks that each broker misbehaves as its boundary allows, and no worse.
+func TestChaosStaysWithinTheDeclaredBoundary(t *testing.T) {
 	for name, want := range chaosModes {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

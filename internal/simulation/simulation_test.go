@@ -46,9 +46,9 @@ func TestSimulation(t *testing.T) {
 	}
 }
 
-// TestPastFailures repeats seeds that found a fault. A change to the plan's random draws
+// TestSeedsOfPastFailuresPass repeats seeds that found a fault. A change to the plan's random draws
 // gives them other schedules.
-func TestPastFailures(t *testing.T) {
+func TestSeedsOfPastFailuresPass(t *testing.T) {
 	for name, c := range map[string]struct {
 		mode string
 		seed uint64

@@ -8,7 +8,7 @@ import (
 	"github.com/onceline/onceline/internal/bubbletest"
 )
 
-func TestWhatComesFirstEndsIt(t *testing.T) {
+func TestSleepEndsWithTheFirstEvent(t *testing.T) {
 	for name, c := range map[string]struct {
 		d, woken, ended time.Duration
 		goesOn          bool

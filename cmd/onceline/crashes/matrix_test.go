@@ -30,9 +30,9 @@ func slice() Plan {
 	return p
 }
 
-// TestSlice: SQLite's stores hold what they promise at some points, and the wrong ones
+// TestSQLiteStoresKeepPromisesAndWrongOnesAreDetected: SQLite's stores hold what they promise at some points, and the wrong ones
 // of SQLite show their anomalies. What needs a server is for "onceline crashes".
-func TestSlice(t *testing.T) {
+func TestSQLiteStoresKeepPromisesAndWrongOnesAreDetected(t *testing.T) {
 	p := slice()
 	r, err := Run(t.Context(), p)
 	if err != nil {
@@ -60,9 +60,9 @@ func TestSlice(t *testing.T) {
 	}
 }
 
-// TestCells: the matrix has each store, broker, disturbance and point once, and each
+// TestMatrixHasEachCombinationOnce: the matrix has each store, broker, disturbance and point once, and each
 // cell that can't be asked has a reason.
-func TestCells(t *testing.T) {
+func TestMatrixHasEachCombinationOnce(t *testing.T) {
 	var names []string
 	right := 0
 	for _, s := range Stores() {
@@ -108,9 +108,9 @@ func TestCells(t *testing.T) {
 	}
 }
 
-// TestInTurn: in turn, nothing is left out that only one broker has, and each store
+// TestRotatingBrokersKeepsCoverage: in turn, nothing is left out that only one broker has, and each store
 // meets each disturbance on each of its brokers.
-func TestInTurn(t *testing.T) {
+func TestRotatingBrokersKeepsCoverage(t *testing.T) {
 	var names []string
 	for _, s := range Stores() {
 		names = append(names, s.Name)
@@ -158,8 +158,8 @@ func TestInTurn(t *testing.T) {
 	}
 }
 
-// TestWanted: what is promised, where it isn't once.
-func TestWanted(t *testing.T) {
+// TestPromisesOfStoresThatAreNotExactlyOnce: what is promised, where it isn't once.
+func TestPromisesOfStoresThatAreNotExactlyOnce(t *testing.T) {
 	for _, c := range []struct {
 		store string
 		what  Disturbance

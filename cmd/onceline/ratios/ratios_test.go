@@ -12,7 +12,7 @@ import (
 	"github.com/onceline/onceline/internal/bubbletest"
 )
 
-func TestMet(t *testing.T) {
+func TestGateAllowsAMarginAroundThePromise(t *testing.T) {
 	least, most := Promise{Bound: 10}, Promise{Bound: 10, Most: true}
 	exact := Promise{Bound: 95, Most: true, Exact: true}
 	for _, c := range []struct {
@@ -30,9 +30,9 @@ func TestMet(t *testing.T) {
 	}
 }
 
-// TestPairs: the base takes 10 ms for a message and ours 40 ms for 20, so it is five
+// TestPairsCompareRatesAfterAWarmUp: the base takes 10 ms for a message and ours 40 ms for 20, so it is five
 // times as fast; a run of each before the pairs doesn't count.
-func TestPairs(t *testing.T) {
+func TestPairsCompareRatesAfterAWarmUp(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		var order strings.Builder
 		takes := func(name string, messages int, first, d time.Duration) workload {
@@ -79,9 +79,9 @@ func (f *fake) next(context.Context, *fake) (sample, error) {
 	return sample{[]float64{x, x, x}, ""}, nil
 }
 
-// TestRun: what is wanted is measured, with a second try where quick misses its gate;
+// TestRunRetriesAMissAndReportsFailedMeasurements: what is wanted is measured, with a second try where quick misses its gate;
 // what can't be measured is no promise kept.
-func TestRun(t *testing.T) {
+func TestRunRetriesAMissAndReportsFailedMeasurements(t *testing.T) {
 	p := Promise{Name: "x.y", Bound: 10, Unit: "×"}
 	exact := Promise{Name: "x.y", Bound: 10, Unit: "B", Exact: true}
 	for _, c := range []struct {
@@ -137,8 +137,8 @@ func TestRun(t *testing.T) {
 	})
 }
 
-// TestPromises: the names are the store's and what of it, each once.
-func TestPromises(t *testing.T) {
+// TestPromiseNamesAreUniqueAndBeginWithTheStore: the names are the store's and what of it, each once.
+func TestPromiseNamesAreUniqueAndBeginWithTheStore(t *testing.T) {
 	seen := map[string]bool{}
 	for _, p := range Promises() {
 		store, _, ok := strings.Cut(p.Name, ".")
@@ -149,7 +149,7 @@ func TestPromises(t *testing.T) {
 	}
 }
 
-func TestGateGoesByTheInterval(t *testing.T) {
+func TestGateUsesTheConfidenceInterval(t *testing.T) {
 	for high, want := range map[float64]bool{13.4: false, 13.6: true, 16: true} {
 		r := Result{Promise: Promise{Bound: 15}, N: 20, Low: 12, Median: 13, High: high}
 		if r.meetsPromise(true) != want || r.meetsPromise(false) {

@@ -11,9 +11,9 @@ import (
 	"github.com/onceline/onceline/conformance"
 )
 
-// TestPartialRouteIsTold: what becomes of a message that one of two subscriptions
+// TestPartialRouteProbeDistinguishesOutcomes: what becomes of a message that one of two subscriptions
 // doesn't get is told apart, and one that is full by name alone shows nothing.
-func TestPartialRouteIsTold(t *testing.T) {
+func TestPartialRouteProbeDistinguishesOutcomes(t *testing.T) {
 	t.Parallel()
 	// other subscribes elsewhere, so that nothing of the topic comes.
 	other := func(ctx context.Context, c broker.Conn, e broker.Entity) (string, error) {

@@ -125,10 +125,10 @@ var brokenPromises = []brokenPromise{
 	{"no lease ends", memory.WithoutLeaseExpiry(), boundary.EffectZombie, boundary.Once},
 }
 
-// TestEachBrokenPromiseIsSeen: the reference implementation with one promise
+// TestEachBrokenPromiseIsDetected: the reference implementation with one promise
 // switched off gives another answer to the claim about that promise, and the
 // right one.
-func TestEachBrokenPromiseIsSeen(t *testing.T) {
+func TestEachBrokenPromiseIsDetected(t *testing.T) {
 	t.Parallel()
 	for _, c := range brokenPromises {
 		t.Run(c.name+"/"+string(c.claim), func(t *testing.T) {
@@ -153,9 +153,9 @@ func unfenced(b *memory.Broker) {
 	memory.WithoutLeaseTold()(b)
 }
 
-// TestAKeptPoisonMessageIsSeen: a message that is parked is found by nobody who
+// TestPoisonMessageThatIsNotMovedIsDetected: a message that is parked is found by nobody who
 // looks where it should be.
-func TestAKeptPoisonMessageIsSeen(t *testing.T) {
+func TestPoisonMessageThatIsNotMovedIsDetected(t *testing.T) {
 	t.Parallel()
 	r, err := conformance.Run(t.Context(), targets.Memory(memory.WithDeadLetterKept()), conformance.Options{Claims: []string{string(boundary.DeliverDeadLetter)}})
 	if err != nil {

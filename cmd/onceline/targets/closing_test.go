@@ -11,10 +11,10 @@ import (
 	"github.com/onceline/onceline/cmd/onceline/targets"
 )
 
-// TestCloseInNoTime: a receiver that is closed with no time left, while a Receive is
+// TestCloseWithExpiredContextEndsReceive: a receiver that is closed with no time left, while a Receive is
 // under way at any of its points, ends that Receive, and whatever either of them has
 // begun beside it ends too.
-func TestCloseInNoTime(t *testing.T) {
+func TestCloseWithExpiredContextEndsReceive(t *testing.T) {
 	t.Parallel()
 	const rounds = 30
 	for _, target := range targets.Embedded() {

@@ -63,7 +63,7 @@ func TestDocumentedPolicyOfSNS(t *testing.T) {
 	target.Soak = quickSoak
 	conformance.Test(t, target, func(o *conformance.Options) { o.Timeout = 5 * time.Minute })
 
-	used := []string{"TagResource", "ListTopics"} // by CreateTopic, and by the cleanup that TestCloud runs
+	used := []string{"TagResource", "ListTopics"} // by CreateTopic, and by the cleanup that TestCloudRunMatchesTheEmulatorAndCleansUp runs
 	for _, line := range requests.lines {
 		used = append(used, strings.TrimSuffix(strings.Fields(line)[0], "Batch"))
 	}

@@ -157,10 +157,10 @@ func plant(ctx context.Context, target conformance.Target) error {
 // quickClaims wait for no lease, so that they can be asked in real time.
 var quickClaims = []string{"publish.dedup.scope", "publish.batch.partial", "publish.dedup.verdict", "settle.answer", "deliver.deadletter"}
 
-// TestCloud: behind TLS and credentials, each cloud's path finds what the model
+// TestCloudRunMatchesTheEmulatorAndCleansUp: behind TLS and credentials, each cloud's path finds what the model
 // gives, and leaves nothing; not after an interrupted run either, nor what the
 // probes forgot.
-func TestCloud(t *testing.T) {
+func TestCloudRunMatchesTheEmulatorAndCleansUp(t *testing.T) {
 	t.Parallel()
 	for name, start := range modelClouds {
 		t.Run(name, func(t *testing.T) {
@@ -210,9 +210,9 @@ func TestCloud(t *testing.T) {
 	}
 }
 
-// TestCloudRefused: with wrong credentials nothing is made, and the run says that it
+// TestCloudRunWithWrongCredentialsCreatesNothing: with wrong credentials nothing is made, and the run says that it
 // could not find out anything.
-func TestCloudRefused(t *testing.T) {
+func TestCloudRunWithWrongCredentialsCreatesNothing(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"sqs", "pubsub", "servicebus"} {
 		start := modelClouds[name]
@@ -233,9 +233,9 @@ func TestCloudRefused(t *testing.T) {
 	}
 }
 
-// TestCloudLeftBehind: a cleanup that fails is told with the names of what is left,
+// TestFailedCleanupNamesLeftoversAndFailsTheRun: a cleanup that fails is told with the names of what is left,
 // and fails the run.
-func TestCloudLeftBehind(t *testing.T) {
+func TestFailedCleanupNamesLeftoversAndFailsTheRun(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"sqs", "pubsub", "servicebus"} {
 		start := modelClouds[name]
@@ -299,8 +299,8 @@ func TestCloudWhole(t *testing.T) {
 	}
 }
 
-// TestCloudTimes: a cloud's long window has the time that it needs.
-func TestCloudTimes(t *testing.T) {
+// TestCloudProbeTimeoutCoversTheDedupWindow: a cloud's long window has the time that it needs.
+func TestCloudProbeTimeoutCoversTheDedupWindow(t *testing.T) {
 	t.Parallel()
 	for raw, want := range map[string]struct {
 		name            string
@@ -331,7 +331,7 @@ func TestCloudTimes(t *testing.T) {
 	}
 }
 
-func TestPublic(t *testing.T) {
+func TestPublicIsFalseOnlyForLocalAndPrivateHosts(t *testing.T) {
 	for _, name := range []string{"AWS_ENDPOINT_URL_SQS", "AWS_ENDPOINT_URL_SNS", "AWS_ENDPOINT_URL", "PUBSUB_EMULATOR_HOST"} {
 		t.Setenv(name, "")
 	}
@@ -378,7 +378,7 @@ func TestPublic(t *testing.T) {
 	}
 }
 
-func TestBill(t *testing.T) {
+func TestBillStatesTheCostWithoutSecrets(t *testing.T) {
 	t.Parallel()
 	for raw, want := range map[string][]string{
 		"sqs:///?region=eu-central-1&fifo=true":            {"sqs-fifo-cloud", "the vendor's service", "queues", "onceline-", "at most 8000 requests", "12m0s"},

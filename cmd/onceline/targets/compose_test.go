@@ -71,10 +71,10 @@ func moved(t *testing.T, raw, address string) string {
 	return u.String()
 }
 
-// TestCompose asks each target of docker-compose.yml, with what is embedded in the
+// TestComposeTargetsGiveDeclaredAnswersOnEmulators asks each target of docker-compose.yml, with what is embedded in the
 // services' places: its URL is understood, faults strike by the proxies in front of
 // it, and the answers are the declared ones.
-func TestCompose(t *testing.T) {
+func TestComposeTargetsGiveDeclaredAnswersOnEmulators(t *testing.T) {
 	t.Parallel()
 	claims := []boundary.Claim{boundary.PublishDedupLostResponse, boundary.PublishDedupNewProducer, boundary.SettleLostResponse, boundary.PublishDedupScope}
 	var globs []string
@@ -118,9 +118,9 @@ func TestCompose(t *testing.T) {
 	}
 }
 
-// TestComposeTransactions: where a broker's transactions are for streams that Ensure made
+// TestComposeURLEnablesNATSTransactions: where a broker's transactions are for streams that Ensure made
 // for them alone, as NATS's are, the URL asks for that, and the claims have answers.
-func TestComposeTransactions(t *testing.T) {
+func TestComposeURLEnablesNATSTransactions(t *testing.T) {
 	t.Parallel()
 	for _, e := range compose.Endpoints() {
 		if e.Name != "nats" {
@@ -137,9 +137,9 @@ func TestComposeTransactions(t *testing.T) {
 	t.Error("docker-compose.yml has no such service")
 }
 
-// TestComposeIsAbsent: a service that isn't up is no failure, and the report says
+// TestStoppedComposeServiceIsAbsentNotFailed: a service that isn't up is no failure, and the report says
 // what brings it up.
-func TestComposeIsAbsent(t *testing.T) {
+func TestStoppedComposeServiceIsAbsentNotFailed(t *testing.T) {
 	t.Parallel()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -161,9 +161,9 @@ func TestComposeIsAbsent(t *testing.T) {
 	}
 }
 
-// TestComposeTargets: the report tells the targets apart, and says of each what it
+// TestComposeTargetsAreUniqueAndLikeEmbeddedOnes: the report tells the targets apart, and says of each what it
 // is like.
-func TestComposeTargets(t *testing.T) {
+func TestComposeTargetsAreUniqueAndLikeEmbeddedOnes(t *testing.T) {
 	t.Parallel()
 	seen := map[string]bool{}
 	embedded := Boundaries()
@@ -188,7 +188,7 @@ func TestComposeTargets(t *testing.T) {
 	}
 }
 
-func TestFrontable(t *testing.T) {
+func TestCanProxyOnlyLoopbackHostsWithPorts(t *testing.T) {
 	t.Parallel()
 	for raw, want := range map[string]bool{
 		"nats://127.0.0.1:4222":                                  true,
@@ -214,7 +214,7 @@ func TestFrontable(t *testing.T) {
 	}
 }
 
-func TestPlaintext(t *testing.T) {
+func TestIsPlaintextRecognizesEachWayToRequestTLS(t *testing.T) {
 	t.Parallel()
 	for raw, want := range map[string]bool{
 		"nats://127.0.0.1:4222":                          true,
@@ -233,10 +233,10 @@ func TestPlaintext(t *testing.T) {
 	}
 }
 
-// TestTLSTarget: a broker that wants TLS can be silenced and cut off in the suite's
+// TestTLSBrokerSupportsOnlyConnectionFaults: a broker that wants TLS can be silenced and cut off in the suite's
 // probes though nobody looks into what it says; faults that strike operations are not
 // verifiable.
-func TestTLSTarget(t *testing.T) {
+func TestTLSBrokerSupportsOnlyConnectionFaults(t *testing.T) {
 	t.Parallel()
 	answersByConnection(t, rabbitOverTLS(t), boundary.PublishHalfOpen, boundary.DeliverHalfOpen)
 }
@@ -260,8 +260,8 @@ func TestTLSHalfOpen(t *testing.T) {
 	}
 }
 
-// TestUnknownProtocol: the same for a protocol that no fault proxy knows.
-func TestUnknownProtocol(t *testing.T) {
+// TestUnknownProtocolSupportsOnlyConnectionFaults: the same for a protocol that no fault proxy knows.
+func TestUnknownProtocolSupportsOnlyConnectionFaults(t *testing.T) {
 	t.Parallel()
 	for _, e := range compose.Endpoints() {
 		if e.Name == "servicebus-sessions" {
@@ -289,9 +289,9 @@ func answersByConnection(t *testing.T, target conformance.Target, others ...boun
 	}
 }
 
-// TestCutThatCutsNothing: a probe notices where connections live on that are said to be
+// TestProbesNoticeIneffectiveConnectionFaults: a probe notices where connections live on that are said to be
 // cut, where there were none, and where a network carries that is said to be silent.
-func TestCutThatCutsNothing(t *testing.T) {
+func TestProbesNoticeIneffectiveConnectionFaults(t *testing.T) {
 	t.Parallel()
 	says := func(n int) func(*conformance.Instance) {
 		return func(i *conformance.Instance) { i.Cut = func() (int, error) { return n, nil } }

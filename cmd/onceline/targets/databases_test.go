@@ -11,9 +11,9 @@ import (
 	"github.com/onceline/onceline/cmd/onceline/targets"
 )
 
-// TestDatabases: each is there, says what it is, and keeps over a kill what it had
+// TestDatabasesKeepCommitsAfterAKill: each is there, says what it is, and keeps over a kill what it had
 // committed.
-func TestDatabases(t *testing.T) {
+func TestDatabasesKeepCommitsAfterAKill(t *testing.T) {
 	t.Parallel()
 	if os.Getenv("ONCELINE_LOCAL") != "1" {
 		t.Skip("runs real servers: needs ONCELINE_LOCAL=1")
@@ -35,9 +35,9 @@ func TestDatabases(t *testing.T) {
 	}
 }
 
-// TestDatabasesThatAreMissing: a machine without them, and one whose user gives up, is
+// TestMissingOrInterruptedDatabasesAreReported: a machine without them, and one whose user gives up, is
 // told so.
-func TestDatabasesThatAreMissing(t *testing.T) {
+func TestMissingOrInterruptedDatabasesAreReported(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()

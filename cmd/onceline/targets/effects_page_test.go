@@ -11,9 +11,9 @@ import (
 	"github.com/onceline/onceline/conformance"
 )
 
-// TestEffectsPage: each cell of docs/reference/effects.md is what all boundaries declare that have
+// TestEffectsPageMatchesTheDeclaredBoundaries: each cell of docs/reference/effects.md is what all boundaries declare that have
 // what is asked about, and each claim about effects has a cell.
-func TestEffectsPage(t *testing.T) {
+func TestEffectsPageMatchesTheDeclaredBoundaries(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../../docs/reference/effects.md")
 	if err != nil {

@@ -15,11 +15,11 @@ import (
 	"github.com/onceline/onceline/conformance"
 )
 
-// TestExtremeSettlements: a delay that no clock can add is refused and spends no handle,
+// TestSettlesHandleExtremeDelaysAndReasons: a delay that no clock can add is refused and spends no handle,
 // and a reason larger than a message is cut between two letters and keeps none from
 // being dead-lettered. A letter has the marks of its last death alone, and no topic is
 // its own dead-letter topic.
-func TestExtremeSettlements(t *testing.T) {
+func TestSettlesHandleExtremeDelaysAndReasons(t *testing.T) {
 	t.Parallel()
 	reason := "no" + strings.Repeat("𝄞", 1<<19)
 	for _, target := range targets.Embedded() {

@@ -13,9 +13,9 @@ import (
 	"github.com/onceline/onceline/internal/bubbletest"
 )
 
-// TestABrokerThatForgetsAll: of one whose restart leaves not even the topics, as with
+// TestRestartClaimsAreAnsweredIfTopicsAreLost: of one whose restart leaves not even the topics, as with
 // streams in memory, the claims about restarts are answered still.
-func TestABrokerThatForgetsAll(t *testing.T) {
+func TestRestartClaimsAreAnsweredIfTopicsAreLost(t *testing.T) {
 	t.Parallel()
 	want := map[string]boundary.Answer{
 		string(boundary.PublishAckDurable):         boundary.Lost,

@@ -41,9 +41,9 @@ func observed(t *testing.T, target conformance.Target, claim boundary.Claim) (an
 	return f.Observed, f.Reason
 }
 
-// TestReplicatedIsTold: a broker whose node is killed and stays away shows who else
+// TestPublishReplicationProbeDistinguishesOutcomes: a broker whose node is killed and stays away shows who else
 // has the messages.
-func TestReplicatedIsTold(t *testing.T) {
+func TestPublishReplicationProbeDistinguishesOutcomes(t *testing.T) {
 	t.Parallel()
 	crash := func(i *conformance.Instance) {
 		i.KillLeader = func(ctx context.Context, _ broker.Entity) (func(context.Context) error, error) {
@@ -88,9 +88,9 @@ func TestReplicatedIsTold(t *testing.T) {
 	}
 }
 
-// TestSettleReplicatedIsTold: an ack that is confirmed while the other nodes stand still
+// TestAckReplicationProbeDistinguishesOutcomes: an ack that is confirmed while the other nodes stand still
 // is one node's, also where only the second asking is.
-func TestSettleReplicatedIsTold(t *testing.T) {
+func TestAckReplicationProbeDistinguishesOutcomes(t *testing.T) {
 	t.Parallel()
 	unanswered := func(times int) func(*conformance.Instance) {
 		return func(i *conformance.Instance) {
@@ -128,9 +128,9 @@ func (slowStore) Apply(context.Context, broker.Message, broker.Position, func(co
 func (slowStore) Effects(context.Context, string) (int, error) { return 0, nil }
 func (slowStore) Close() error                                 { return nil }
 
-// TestSlowStoreLosesNothing: an effect for which a database had no time isn't lost; the
+// TestStoreTimeoutIsNotReportedAsALoss: an effect for which a database had no time isn't lost; the
 // probe can't tell.
-func TestSlowStoreLosesNothing(t *testing.T) {
+func TestStoreTimeoutIsNotReportedAsALoss(t *testing.T) {
 	t.Parallel()
 	bubbletest.Run(t, func(t *testing.T) {
 		target := targets.Memory()
@@ -143,9 +143,9 @@ func TestSlowStoreLosesNothing(t *testing.T) {
 	})
 }
 
-// TestStrangerIsTold: what a stranger is answered is told apart, and a broker that
+// TestCredentialsProbeDistinguishesOutcomes: what a stranger is answered is told apart, and a broker that
 // lets nobody in shows nothing.
-func TestStrangerIsTold(t *testing.T) {
+func TestCredentialsProbeDistinguishesOutcomes(t *testing.T) {
 	t.Parallel()
 	refused := func(kind error) func(context.Context) (broker.Conn, error) {
 		return func(context.Context) (broker.Conn, error) {

@@ -10,7 +10,7 @@ import (
 
 // A model is modelled also where it is reached by a URL. Of what is embedded
 // NATS alone is the vendor's own.
-func TestModelsElsewhereAreModelled(t *testing.T) {
+func TestEmulatorsReachedByURLAreReportedAsModelled(t *testing.T) {
 	t.Parallel()
 	for _, e := range compose.Endpoints() {
 		if e.Name == "" {
@@ -32,7 +32,7 @@ func TestModelsElsewhereAreModelled(t *testing.T) {
 	}
 }
 
-func TestAtVendor(t *testing.T) {
+func TestOnlyVendorHostsCountAsTheRealService(t *testing.T) {
 	t.Parallel()
 	for raw, want := range map[string]bool{
 		"sqs://sqs.eu-central-1.amazonaws.com":              true,

@@ -8,9 +8,9 @@ import (
 	"github.com/onceline/onceline/conformance"
 )
 
-// TestMutants: the suite kills each adapter that is broken on purpose, by the claim that
+// TestEachMutantIsKilledByItsClaim: the suite kills each adapter that is broken on purpose, by the claim that
 // it violates, and with the answer that this is.
-func TestMutants(t *testing.T) {
+func TestEachMutantIsKilledByItsClaim(t *testing.T) {
 	t.Parallel()
 	for _, b := range targets.Mutants() {
 		if b.Name != "memory" {
@@ -69,10 +69,10 @@ func TestEachBrokerHasMutants(t *testing.T) {
 // rests on its probe being read alone.
 var unkillable = map[boundary.Claim]string{
 	boundary.PublishAckReplicated: "it takes a node's death, and no embedded target has several nodes; clusters are asked with --local",
-	boundary.SettleReplicated:     "it takes several nodes too; TestSettleReplicatedIsTold shows both answers by hooks",
+	boundary.SettleReplicated:     "it takes several nodes too; TestAckReplicationProbeDistinguishesOutcomes shows both answers by hooks",
 	boundary.PublishRegion:        "documented alone: no target has two regions",
 	boundary.DeliverPrefetchBytes: "declared only: the suite can't see a receiver's buffers",
-	boundary.DeliverPush:          "no adapter is involved; TestPushAnswers shows the wrong answers by hooks",
+	boundary.DeliverPush:          "no adapter is involved; TestPushProbeDistinguishesOutcomes shows the wrong answers by hooks",
 }
 
 // TestEachClaimCanFail: each claim is answered otherwise by a mutant, by the reference

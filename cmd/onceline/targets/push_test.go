@@ -12,7 +12,7 @@ import (
 	"github.com/onceline/onceline/conformance"
 )
 
-func TestPushAnswers(t *testing.T) {
+func TestPushProbeDistinguishesOutcomes(t *testing.T) {
 	t.Parallel()
 	if got, why := observed(t, targets.PubSub(), boundary.DeliverPush); got != string(boundary.ToEndpoint) {
 		t.Errorf("Pub/Sub: %q: %s", got, why)

@@ -20,7 +20,7 @@ type made struct {
 
 func (m made) Close(context.Context) error { *m.closed++; return nil }
 
-func TestSharedServer(t *testing.T) {
+func TestSharedServerStartsAndStopsOnce(t *testing.T) {
 	started, closed := 0, 0
 	s := &sharedServer[made]{name: "one", start: func(context.Context) (made, error) {
 		started++
@@ -65,7 +65,7 @@ func TestSharedServer(t *testing.T) {
 }
 
 // What can't be started is tried once, and every target says why.
-func TestSharedServerThatDoesNotStart(t *testing.T) {
+func TestSharedServerStartFailureReachesEveryTarget(t *testing.T) {
 	started := 0
 	s := &sharedServer[made]{name: "one", start: func(context.Context) (made, error) {
 		started++

@@ -53,7 +53,7 @@ func loseAnswers(_ context.Context, b *memory.Broker) error {
 	return b.Inject(memory.Fault{Op: memory.Publish, Kind: memory.LoseResponse, Times: 4}).Err()
 }
 
-func TestSoak(t *testing.T) {
+func TestSoakPassesIfAKillLosesNothing(t *testing.T) {
 	t.Parallel()
 	soakMemory(t, killMemory, func(s report.Soak) {
 		if s.Verdict != report.Equal || s.Stored+s.Duplicates != 2000 || s.Received != 2000 || s.Confirmed != 2000 || s.Lost != 0 || s.Copies != 0 {
@@ -80,7 +80,7 @@ func TestSoakCountsDuplicates(t *testing.T) {
 }
 
 // What is broken is found.
-func TestSoakFindsWhatIsBroken(t *testing.T) {
+func TestSoakDetectsBrokenBrokers(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name   string
@@ -104,7 +104,7 @@ func TestSoakFindsWhatIsBroken(t *testing.T) {
 }
 
 // What a broker holds back until it has another leader is not lost, and is counted.
-func TestSoakTellsStrandedFromLost(t *testing.T) {
+func TestSoakDistinguishesStrandedFromLostMessages(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name     string
@@ -144,7 +144,7 @@ func TestSoakTellsStrandedFromLost(t *testing.T) {
 }
 
 // What could not be told is no pass, and nothing hangs.
-func TestSoakThatCanNotTell(t *testing.T) {
+func TestInconclusiveSoakNeitherPassesNorHangs(t *testing.T) {
 	t.Parallel()
 	t.Run("the disturbance fails", func(t *testing.T) {
 		soakMemory(t, func(context.Context, *memory.Broker) error { return errors.New("no such node") }, func(s report.Soak) {

@@ -17,10 +17,10 @@ import (
 	"github.com/onceline/onceline/localstack/servers"
 )
 
-// TestLocalStores: effects behind stores on a real PostgreSQL, a real MariaDB, and a real
+// TestStoresOnRealServersGiveDeclaredAnswers: effects behind stores on a real PostgreSQL, a real MariaDB, and a real
 // Redis or Valkey, are applied as often as declared, on a target that shares the server and
 // stops it.
-func TestLocalStores(t *testing.T) {
+func TestStoresOnRealServersGiveDeclaredAnswers(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name   string

@@ -71,7 +71,7 @@ func TestBoundariesAreComplete(t *testing.T) {
 	}
 }
 
-func TestSelect(t *testing.T) {
+func TestSelectMatchesTargetsByGlob(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		globs []string
@@ -105,7 +105,7 @@ func TestSelect(t *testing.T) {
 	}
 }
 
-func TestByURL(t *testing.T) {
+func TestByURLChoosesTheTargetFromSchemeAndParameters(t *testing.T) {
 	t.Parallel()
 	for raw, want := range map[string]string{
 		"nats://127.0.0.1:4222":                       "nats-url",

@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-func TestEscapeControls(t *testing.T) {
+func TestEscapeControlsEscapesTerminalSequences(t *testing.T) {
 	t.Parallel()
 	for in, want := range map[string]string{
 		"plain → é\t\n":    "plain → é\t\n",

@@ -6,7 +6,7 @@ import (
 	"github.com/onceline/onceline/dedup/audit"
 )
 
-func TestParseDatabase(t *testing.T) {
+func TestAddressSelectsTheDatabaseKind(t *testing.T) {
 	for address, want := range map[string]struct {
 		kind  audit.Dialect
 		where string

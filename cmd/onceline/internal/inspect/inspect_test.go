@@ -126,7 +126,7 @@ func TestHostileContentIsEscaped(t *testing.T) {
 	}
 }
 
-func TestReplayWarnings(t *testing.T) {
+func TestReplayWarnsOnlyOfRiskyReplays(t *testing.T) {
 	since := time.Date(2026, 3, 1, 10, 0, 0, 0, time.UTC)
 	f := &fakeBroker{replay: broker.ReplayResult{Messages: exact(3), HistoryStart: since.Add(-time.Hour)}}
 	r := &Replay{Entity: billing, ReplayOptions: broker.ReplayOptions{Since: since}, Age: time.Hour, Window: time.Hour}

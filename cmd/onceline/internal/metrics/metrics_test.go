@@ -9,8 +9,8 @@ import (
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 )
 
-// TestWriteMetrics: text that would break a line is escaped, and buckets add up.
-func TestWriteMetrics(t *testing.T) {
+// TestMetricsEscapeLabelsAndAccumulateBuckets: text that would break a line is escaped, and buckets add up.
+func TestMetricsEscapeLabelsAndAccumulateBuckets(t *testing.T) {
 	with := attribute.NewSet(attribute.String("messaging.destination.name", "a\"b\\c\nd\xff"))
 	var b strings.Builder
 	err := writeMetrics(&b, &metricdata.ResourceMetrics{ScopeMetrics: []metricdata.ScopeMetrics{{Metrics: []metricdata.Metrics{

@@ -8,9 +8,9 @@ import (
 	"github.com/onceline/onceline/conformance/report"
 )
 
-// TestEffectLines: what all targets together showed of a store is in its line, and a
+// TestEffectLinesSummarizeEachStoreAcrossTargets: what all targets together showed of a store is in its line, and a
 // store of which nothing could be asked is no good news.
-func TestEffectLines(t *testing.T) {
+func TestEffectLinesSummarizeEachStoreAcrossTargets(t *testing.T) {
 	t.Parallel()
 	found := func(claim, observed string) report.Finding { return report.Finding{Claim: claim, Observed: observed} }
 	for _, c := range []struct {

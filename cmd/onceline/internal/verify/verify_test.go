@@ -17,7 +17,7 @@ import (
 const screenLines = 60
 
 // A run of soaks alone has no targets.
-func TestProgressStartsNothingInSilence(t *testing.T) {
+func TestProgressPrintsNothingWithoutTargets(t *testing.T) {
 	t.Parallel()
 	var s strings.Builder
 	if newProgress(&s, false, nil); s.Len() > 0 {
@@ -26,7 +26,7 @@ func TestProgressStartsNothingInSilence(t *testing.T) {
 }
 
 // The result is printed even if its files can't be written any more.
-func TestVerifyShowsFirst(t *testing.T) {
+func TestResultIsPrintedEvenIfFilesCannotBeWritten(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
@@ -39,7 +39,7 @@ func TestVerifyShowsFirst(t *testing.T) {
 	}
 }
 
-func TestVerifyUndecidedMutants(t *testing.T) {
+func TestUndecidedMutantMakesTheRunInconclusive(t *testing.T) {
 	t.Parallel()
 	equal := report.Target{Name: "memory", Findings: []report.Finding{{Claim: "settle.answer", Verdict: report.Equal}}}
 	lives := []report.Mutant{{Name: "hides"}}
