@@ -63,7 +63,6 @@ func shop(t *testing.T, sent bool) []string {
 	return args
 }
 
-// TestAuditPrintsTheOutputShownInTheGuide: the page's example prints what the page says.
 func TestAuditPrintsTheOutputShownInTheGuide(t *testing.T) {
 	t.Parallel()
 	stdout, stderr, code := onceline(t.Context(), shop(t, true)...)
@@ -153,7 +152,6 @@ func TestAuditRejectsWrongCommandLines(t *testing.T) {
 	}
 }
 
-// TestInterruptedAuditIsNotReportedAsClean: what could not be looked at is no clean result.
 func TestInterruptedAuditIsNotReportedAsClean(t *testing.T) {
 	t.Parallel()
 	args := shop(t, false)

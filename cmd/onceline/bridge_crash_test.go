@@ -12,8 +12,8 @@ import (
 	"github.com/onceline/onceline/localstack"
 )
 
-// TestCrossings: the bridge is killed at each step, and the brokers restart under it;
-// each message is at the far side once, in the order of its key.
+// TestCrossings kills the bridge at each step, and restarts the brokers while it runs. Each
+// message must reach the destination once, in the order of its key.
 func TestCrossings(t *testing.T) {
 	t.Parallel()
 	for _, c := range crossings() {
@@ -70,7 +70,8 @@ func works(stdout string) bool {
 	return movedBy(stdout) > 0 || strings.Contains(stdout, "relay: sent ") && !strings.Contains(stdout[strings.LastIndex(stdout, "moved "):], "relay: sent 0 ")
 }
 
-// TestCrossingsAtLength: so many messages as the variable says, killed every two seconds.
+// TestCrossingsAtLength moves the number of messages in ONCELINE_BRIDGE, and kills the bridge
+// every two seconds.
 func TestCrossingsAtLength(t *testing.T) {
 	t.Parallel()
 	n, _ := strconv.Atoi(os.Getenv("ONCELINE_BRIDGE"))

@@ -27,8 +27,8 @@ func bridged(t *testing.T) (stack *localstack.Stack, rabbit, nats string) {
 	return stack, stack.URL(localstack.RabbitMQName), stack.URL(localstack.NATSName)
 }
 
-// TestBridgesInBothDirectionsDoNotLoopMessages: what is moved in one direction isn't moved back, is refused by the
-// far side or dead-lettered, and the numbers and exit codes say so.
+// A message that was moved in one direction is not moved back. The test also checks the counts and
+// exit codes for messages that the destination refuses and for dead-lettered ones.
 func TestBridgesInBothDirectionsDoNotLoopMessages(t *testing.T) {
 	t.Parallel()
 	_, rabbit, nats := bridged(t)
@@ -91,8 +91,7 @@ func TestBridgesInBothDirectionsDoNotLoopMessages(t *testing.T) {
 	}
 }
 
-// TestBridgeWithInboxSendsThroughTheOutbox: the messages are in the outbox, and "onceline relay" or the
-// bridge itself sends them.
+// Either "onceline relay" or the bridge itself sends the messages from the outbox.
 func TestBridgeWithInboxSendsThroughTheOutbox(t *testing.T) {
 	t.Parallel()
 	_, rabbit, nats := bridged(t)
@@ -131,8 +130,8 @@ func TestBridgeWithInboxSendsThroughTheOutbox(t *testing.T) {
 	}
 }
 
-// TestBridgeToKafkaNeedsCopiesFlagWithoutTransactions: what goes to Kafka without an inbox, or around its transactions, is
-// announced as copies, and refused unless they are asked for; with an inbox there are none.
+// Without an inbox, or with --no-transactions, the bridge warns of duplicates and refuses to run
+// unless --copies is given. With an inbox and transactions there are no duplicates.
 func TestBridgeToKafkaNeedsCopiesFlagWithoutTransactions(t *testing.T) {
 	t.Parallel()
 	stack, err := localstack.Start(t.Context(), localstack.NATSName, localstack.KafkaName)

@@ -7,7 +7,6 @@ import (
 	"testing"
 )
 
-// TestCheckReportsAnomaliesAndRejectsOtherFiles: the file's anomalies, its exit codes, and what is no history.
 func TestCheckReportsAnomaliesAndRejectsOtherFiles(t *testing.T) {
 	t.Parallel()
 	const lines = `{"at":1,"kind":"publish","id":"a"}
@@ -61,7 +60,6 @@ func TestCheckReportsAnomaliesAndRejectsOtherFiles(t *testing.T) {
 	}
 }
 
-// TestCheckReadsAProbesHistoryFromAReport: what a probe records is a history that can be checked.
 func TestCheckReadsAProbesHistoryFromAReport(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -54,8 +54,8 @@ func TestCrashesRejectsWrongCommandLines(t *testing.T) {
 	}
 }
 
-// TestCrashesExitCodeFollowsTheResults: what isn't as promised ends the command by 1, what couldn't be
-// asked although it was required by 3.
+// The exit code is 1 if a store breaks its promise, and 3 if a required server could not be
+// tested.
 func TestCrashesExitCodeFollowsTheResults(t *testing.T) {
 	t.Parallel()
 	cell := crashes.Cell{Store: "redis lease", Broker: crashes.NATS, Point: crashes.AfterClaim, Disturbance: crashes.Kill}

@@ -86,8 +86,8 @@ func TestDiffComparesReportFiles(t *testing.T) {
 	}
 }
 
-// TestDiffIsInconclusiveWithoutAnswers: targets that were not reached have no answers, which is no sign
-// that nothing changes; nor is a report that can't be read.
+// An unreachable target or an unreadable report has no answers. That must not be reported as
+// "nothing changes".
 func TestDiffIsInconclusiveWithoutAnswers(t *testing.T) {
 	t.Parallel()
 	r := report.Report{Targets: []report.Target{

@@ -146,8 +146,6 @@ func TestVersionPrintsTheProgramName(t *testing.T) {
 	}
 }
 
-// TestCommandsFailIfOutputCannotBeWritten: what could not be printed is said, by each command that prints, and is
-// no success.
 func TestCommandsFailIfOutputCannotBeWritten(t *testing.T) {
 	t.Parallel()
 	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
@@ -173,8 +171,8 @@ func TestCommandsFailIfOutputCannotBeWritten(t *testing.T) {
 	}
 }
 
-// TestHelpExplainsExitCodesConsistently: the help says what they mean for all commands, and each command that has
-// some of its own says so in the same words.
+// The main help lists the exit codes of all commands. A command with its own codes describes them
+// in the same form.
 func TestHelpExplainsExitCodesConsistently(t *testing.T) {
 	t.Parallel()
 	stdout, _, code := onceline(t.Context(), "help")
@@ -191,7 +189,6 @@ func TestHelpExplainsExitCodesConsistently(t *testing.T) {
 	}
 }
 
-// TestEveryTargetNameCanBeLookedUp: what can be asked can be looked up.
 func TestEveryTargetNameCanBeLookedUp(t *testing.T) {
 	t.Parallel()
 	for _, name := range append(targets.Names(targets.Compose()), targets.Local(nil)[0].Name) {

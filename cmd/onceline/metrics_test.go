@@ -20,8 +20,7 @@ import (
 	"github.com/onceline/onceline/dedup/sqlite"
 )
 
-// TestRelayServesPrometheusMetricsWhileRunning: what a relay does and what waits is there for Prometheus while it
-// runs, by the names that docs/operations has alerts for, and each publish is told.
+// The metrics have the names that the documented alerts use. The relay also logs each publish.
 func TestRelayServesPrometheusMetricsWhileRunning(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "shop.db")
 	store, err := sqlite.Open(t.Context(), path, sqlite.Options{})

@@ -90,7 +90,6 @@ func TestInterruptedMutantsAreUndecided(t *testing.T) {
 	}
 }
 
-// A survivor counts for more than one that nobody could decide.
 func TestSurvivingMutantOutweighsAnUndecidedOne(t *testing.T) {
 	t.Parallel()
 	m := conformance.Mutant{Name: "hides", Layer: "settle", Claim: boundary.SettleFinal}

@@ -168,8 +168,8 @@ func TestSubFailsOnAMissingSubscription(t *testing.T) {
 	})
 }
 
-// TestFollowEndsWithInterrupt: what was printed is settled, and the end is no
-// failure. pub with an input that never ends stops too.
+// After an interrupt, sub settles the messages that it printed and exits with 0. An interrupt also
+// stops a pub whose input never ends.
 func TestFollowEndsWithInterrupt(t *testing.T) {
 	t.Parallel()
 	inMemory(t, func(s shell) {
@@ -273,7 +273,7 @@ type broken struct{}
 
 func (broken) Write([]byte) (int, error) { return 0, errBroken }
 
-// TestPubAcceptsMessagesOlderThanTheDedupWindow: the time of a message that is read says nothing of the window.
+// The time in an input message is the time of the event, not of a first attempt to publish it.
 func TestPubAcceptsMessagesOlderThanTheDedupWindow(t *testing.T) {
 	t.Parallel()
 	inMemory(t, func(s shell) {
@@ -286,7 +286,6 @@ func TestPubAcceptsMessagesOlderThanTheDedupWindow(t *testing.T) {
 	})
 }
 
-// TestSubEnsureAppliesDeadLetterSettings: the settings of --ensure reach the broker.
 func TestSubEnsureAppliesDeadLetterSettings(t *testing.T) {
 	t.Parallel()
 	inMemory(t, func(s shell) {

@@ -8,7 +8,7 @@ import (
 	"github.com/onceline/onceline/conformance/report"
 )
 
-// The pages that are made from the code are as the code says.
+// The generated pages must match the code.
 func TestReferenceIsCurrent(t *testing.T) {
 	t.Parallel()
 	if _, stderr, code := onceline(t.Context(), "reference", "--check", "../../docs/reference"); code != 0 {

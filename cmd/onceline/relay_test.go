@@ -283,7 +283,6 @@ func TestRelayRejectsWrongCommandLines(t *testing.T) {
 	}
 }
 
-// TestTransactionalRelaysStoreEachMessageOnce: the messages are in Kafka once, whichever relay sends which.
 func TestTransactionalRelaysStoreEachMessageOnce(t *testing.T) {
 	k, err := localstack.StartKafka(t.Context(), localstack.KafkaTopics(1, "orders"))
 	if err != nil {

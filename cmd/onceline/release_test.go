@@ -8,7 +8,6 @@ import (
 	"github.com/onceline/onceline/cmd/onceline/targets"
 )
 
-// TestTargetsUseTheAnswersOfTheirOwnRelease: no target is told of by the answers of a release that it doesn't run.
 func TestTargetsUseTheAnswersOfTheirOwnRelease(t *testing.T) {
 	t.Parallel()
 	const fenced = " --require fence.zombie=refused"

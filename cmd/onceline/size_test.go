@@ -8,9 +8,8 @@ import (
 	"github.com/onceline/onceline/conformance/report"
 )
 
-// TestSizeEstimatesMarkersAndDuplicates: a payments consumer of 2,000 messages a second, 0.05 % of whose publishes
-// are sent again, restarted twenty times a day and committing every five seconds, with
-// an illustrative 120 bytes per marker.
+// The example is a consumer of 2,000 messages a second, with 120 bytes per marker. Its producer
+// retries 0.05 % of the publishes. It commits every five seconds and restarts twenty times a day.
 func TestSizeEstimatesMarkersAndDuplicates(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

@@ -103,8 +103,8 @@ func (s *swapped) rows(n int, where string) int {
 	}
 }
 
-// TestSwap plays docs/guides/swapping-brokers.md, from RabbitMQ to NATS: whatever is killed at which step,
-// each message has one effect.
+// TestSwap follows docs/guides/swapping-brokers.md, from RabbitMQ to NATS. Each message must have
+// one effect, whichever process is killed at whichever step.
 func TestSwap(t *testing.T) {
 	t.Parallel()
 	stack, err := localstack.Start(t.Context(), localstack.RabbitMQName, localstack.NATSName)

@@ -15,8 +15,7 @@ import (
 	"github.com/onceline/onceline/localstack"
 )
 
-// TestTraceContextReachesTheHandlerOnEveryBroker: on each broker the span of a handler belongs to the
-// trace in which the message was sent, and is the child of the span that sent it.
+// The handler's span must be a child of the span that published the message.
 func TestTraceContextReachesTheHandlerOnEveryBroker(t *testing.T) {
 	stack, err := localstack.Start(t.Context())
 	if err != nil {

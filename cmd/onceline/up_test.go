@@ -75,7 +75,6 @@ func (u *up) stop() {
 	}
 }
 
-// TestUpPrintsAWorkingURLForEveryBroker: all brokers, each with a URL at which pub and sub work.
 func TestUpPrintsAWorkingURLForEveryBroker(t *testing.T) {
 	t.Parallel()
 	u := startUp(t, "--free-ports", "--verbose")
@@ -154,7 +153,6 @@ func TestUpUsesTheRequestedPortOrFails(t *testing.T) {
 	}
 }
 
-// TestDefaultPortsSkipTakenPortsAndDoNotCollide: what is taken is left alone, and no two brokers get one port.
 func TestDefaultPortsSkipTakenPortsAndDoNotCollide(t *testing.T) {
 	t.Parallel()
 	taken := map[int]bool{}
@@ -167,7 +165,7 @@ func TestDefaultPortsSkipTakenPortsAndDoNotCollide(t *testing.T) {
 	}
 }
 
-// TestUpRemovesStaleReadyFile: one that a killed run has left would mislead.
+// A ready file that a killed run has left behind would make clients connect too early.
 func TestUpRemovesStaleReadyFile(t *testing.T) {
 	t.Parallel()
 	stale := filepath.Join(t.TempDir(), "ready.json")

@@ -87,7 +87,6 @@ func TestVerifyIsInconclusiveForAnUnreachableBroker(t *testing.T) {
 	}
 }
 
-// A folder that can't be written to is found before the run, not after it.
 func TestVerifyRejectsAnUnwritableOutDirectoryBeforeRunning(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "file")

@@ -9,7 +9,7 @@ import (
 	"github.com/onceline/onceline/internal/bubbletest"
 )
 
-// TestSimultaneousTimersDoNotCrashTheRaceDetector is what crashes the race detector in a bubble of synctest's own.
+// With plain synctest.Test, this test crashes the race detector.
 func TestSimultaneousTimersDoNotCrashTheRaceDetector(t *testing.T) {
 	before := runtime.GOMAXPROCS(0)
 	var bubbles sync.WaitGroup

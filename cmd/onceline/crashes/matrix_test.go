@@ -30,8 +30,7 @@ func slice() Plan {
 	return p
 }
 
-// TestSQLiteStoresKeepPromisesAndWrongOnesAreDetected: SQLite's stores hold what they promise at some points, and the wrong ones
-// of SQLite show their anomalies. What needs a server is for "onceline crashes".
+// This test runs only some crash points. "onceline crashes" runs the cells that need a server.
 func TestSQLiteStoresKeepPromisesAndWrongOnesAreDetected(t *testing.T) {
 	p := slice()
 	r, err := Run(t.Context(), p)
@@ -60,8 +59,7 @@ func TestSQLiteStoresKeepPromisesAndWrongOnesAreDetected(t *testing.T) {
 	}
 }
 
-// TestMatrixHasEachCombinationOnce: the matrix has each store, broker, disturbance and point once, and each
-// cell that can't be asked has a reason.
+// Each cell that doesn't apply must also have a reason.
 func TestMatrixHasEachCombinationOnce(t *testing.T) {
 	var names []string
 	right := 0
@@ -108,8 +106,8 @@ func TestMatrixHasEachCombinationOnce(t *testing.T) {
 	}
 }
 
-// TestRotatingBrokersKeepsCoverage: in turn, nothing is left out that only one broker has, and each store
-// meets each disturbance on each of its brokers.
+// When brokers rotate, cells that only one broker supports still run, and each store still meets
+// each disturbance on each of its brokers.
 func TestRotatingBrokersKeepsCoverage(t *testing.T) {
 	var names []string
 	for _, s := range Stores() {
@@ -158,7 +156,6 @@ func TestRotatingBrokersKeepsCoverage(t *testing.T) {
 	}
 }
 
-// TestPromisesOfStoresThatAreNotExactlyOnce: what is promised, where it isn't once.
 func TestPromisesOfStoresThatAreNotExactlyOnce(t *testing.T) {
 	for _, c := range []struct {
 		store string

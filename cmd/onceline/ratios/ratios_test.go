@@ -30,8 +30,8 @@ func TestGateAllowsAMarginAroundThePromise(t *testing.T) {
 	}
 }
 
-// TestPairsCompareRatesAfterAWarmUp: the base takes 10 ms for a message and ours 40 ms for 20, so it is five
-// times as fast; a run of each before the pairs doesn't count.
+// The baseline takes 10 ms per message and the other workload 40 ms for 20 messages. The first run
+// of each is a warm-up, and is not counted.
 func TestPairsCompareRatesAfterAWarmUp(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		var order strings.Builder
@@ -79,8 +79,8 @@ func (f *fake) next(context.Context, *fake) (sample, error) {
 	return sample{[]float64{x, x, x}, ""}, nil
 }
 
-// TestRunRetriesAMissAndReportsFailedMeasurements: what is wanted is measured, with a second try where quick misses its gate;
-// what can't be measured is no promise kept.
+// Only the selected promises are measured. A quick run measures again if it misses its gate. A
+// failed measurement does not count as a kept promise.
 func TestRunRetriesAMissAndReportsFailedMeasurements(t *testing.T) {
 	p := Promise{Name: "x.y", Bound: 10, Unit: "×"}
 	exact := Promise{Name: "x.y", Bound: 10, Unit: "B", Exact: true}
@@ -137,7 +137,6 @@ func TestRunRetriesAMissAndReportsFailedMeasurements(t *testing.T) {
 	})
 }
 
-// TestPromiseNamesAreUniqueAndBeginWithTheStore: the names are the store's and what of it, each once.
 func TestPromiseNamesAreUniqueAndBeginWithTheStore(t *testing.T) {
 	seen := map[string]bool{}
 	for _, p := range Promises() {

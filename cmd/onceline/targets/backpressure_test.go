@@ -11,8 +11,8 @@ import (
 	"github.com/onceline/onceline/conformance"
 )
 
-// TestPartialRouteProbeDistinguishesOutcomes: what becomes of a message that one of two subscriptions
-// doesn't get is told apart, and one that is full by name alone shows nothing.
+// The probe must distinguish the outcomes of a message that one of two subscriptions doesn't get.
+// A subscription that is not really full gives no answer.
 func TestPartialRouteProbeDistinguishesOutcomes(t *testing.T) {
 	t.Parallel()
 	// other subscribes elsewhere, so that nothing of the topic comes.

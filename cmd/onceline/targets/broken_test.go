@@ -125,9 +125,8 @@ var brokenPromises = []brokenPromise{
 	{"no lease ends", memory.WithoutLeaseExpiry(), boundary.EffectZombie, boundary.Once},
 }
 
-// TestEachBrokenPromiseIsDetected: the reference implementation with one promise
-// switched off gives another answer to the claim about that promise, and the
-// right one.
+// With one promise switched off, the in-memory broker must give the expected different answer to
+// the claim about that promise.
 func TestEachBrokenPromiseIsDetected(t *testing.T) {
 	t.Parallel()
 	for _, c := range brokenPromises {
@@ -153,8 +152,8 @@ func unfenced(b *memory.Broker) {
 	memory.WithoutLeaseTold()(b)
 }
 
-// TestPoisonMessageThatIsNotMovedIsDetected: a message that is parked is found by nobody who
-// looks where it should be.
+// The broker parks the message instead of moving it, so the probe doesn't find it among the dead
+// letters.
 func TestPoisonMessageThatIsNotMovedIsDetected(t *testing.T) {
 	t.Parallel()
 	r, err := conformance.Run(t.Context(), targets.Memory(memory.WithDeadLetterKept()), conformance.Options{Claims: []string{string(boundary.DeliverDeadLetter)}})

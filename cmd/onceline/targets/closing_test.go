@@ -11,9 +11,8 @@ import (
 	"github.com/onceline/onceline/cmd/onceline/targets"
 )
 
-// TestCloseWithExpiredContextEndsReceive: a receiver that is closed with no time left, while a Receive is
-// under way at any of its points, ends that Receive, and whatever either of them has
-// begun beside it ends too.
+// Close must end a Receive at any point of its progress, even if Close has no time left. The
+// goroutines that either call started must end too.
 func TestCloseWithExpiredContextEndsReceive(t *testing.T) {
 	t.Parallel()
 	const rounds = 30

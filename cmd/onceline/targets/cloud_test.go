@@ -84,8 +84,8 @@ func asClient(t *testing.T, task cloudTask, env []string) cloudResult {
 	return r
 }
 
-// TestCloudClient is the other side of the tests below: asClient runs it. By itself
-// it shows that a URL alone starts nothing.
+// TestCloudClient is the child process of the tests below; asClient runs it. When it runs by
+// itself, it checks that creating a target from a URL starts nothing.
 func TestCloudClient(t *testing.T) {
 	t.Parallel()
 	spec := os.Getenv(cloudRole)
@@ -157,9 +157,8 @@ func plant(ctx context.Context, target conformance.Target) error {
 // quickClaims wait for no lease, so that they can be asked in real time.
 var quickClaims = []string{"publish.dedup.scope", "publish.batch.partial", "publish.dedup.verdict", "settle.answer", "deliver.deadletter"}
 
-// TestCloudRunMatchesTheEmulatorAndCleansUp: behind TLS and credentials, each cloud's path finds what the model
-// gives, and leaves nothing; not after an interrupted run either, nor what the
-// probes forgot.
+// Each cloud target runs on an emulator with TLS and credentials. The cleanup must also work after
+// an interrupt, and must delete the entities that probes left behind.
 func TestCloudRunMatchesTheEmulatorAndCleansUp(t *testing.T) {
 	t.Parallel()
 	for name, start := range modelClouds {
@@ -210,8 +209,7 @@ func TestCloudRunMatchesTheEmulatorAndCleansUp(t *testing.T) {
 	}
 }
 
-// TestCloudRunWithWrongCredentialsCreatesNothing: with wrong credentials nothing is made, and the run says that it
-// could not find out anything.
+// The run must also be reported as inconclusive.
 func TestCloudRunWithWrongCredentialsCreatesNothing(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"sqs", "pubsub", "servicebus"} {
@@ -233,8 +231,6 @@ func TestCloudRunWithWrongCredentialsCreatesNothing(t *testing.T) {
 	}
 }
 
-// TestFailedCleanupNamesLeftoversAndFailsTheRun: a cleanup that fails is told with the names of what is left,
-// and fails the run.
 func TestFailedCleanupNamesLeftoversAndFailsTheRun(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"sqs", "pubsub", "servicebus"} {
@@ -263,9 +259,9 @@ func TestFailedCleanupNamesLeftoversAndFailsTheRun(t *testing.T) {
 	}
 }
 
-// TestCloudWhole asks all claims in real time, SQS's window of five minutes too,
-// and holds the number of requests to what Bill says: a third of it, for a service
-// is slower than a model.
+// TestCloudWhole tests all claims in real time, including SQS's five-minute dedup window. The run
+// may send only a third of the requests that Bill states, because a real service is slower than an
+// emulator.
 func TestCloudWhole(t *testing.T) {
 	t.Parallel()
 	if os.Getenv("ONCELINE_LOCAL") != "1" {
@@ -299,7 +295,6 @@ func TestCloudWhole(t *testing.T) {
 	}
 }
 
-// TestCloudProbeTimeoutCoversTheDedupWindow: a cloud's long window has the time that it needs.
 func TestCloudProbeTimeoutCoversTheDedupWindow(t *testing.T) {
 	t.Parallel()
 	for raw, want := range map[string]struct {

@@ -11,9 +11,9 @@ import (
 	"github.com/onceline/onceline/conformance/report"
 )
 
-// TestClusters: what three nodes lose, and what comes back, while they are killed,
-// cut off and restarted. ONCELINE_SOAK chooses targets by globs, ONCELINE_DISTURB
-// one disturbance by its name.
+// TestClusters checks which messages a three-node cluster loses or redelivers while its nodes are
+// killed, cut off and restarted. ONCELINE_SOAK selects targets by globs, and ONCELINE_DISTURB
+// selects one disturbance by name.
 func TestClusters(t *testing.T) {
 	t.Parallel()
 	if os.Getenv("ONCELINE_LOCAL") != "1" {

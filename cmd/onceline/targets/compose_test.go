@@ -71,9 +71,8 @@ func moved(t *testing.T, raw, address string) string {
 	return u.String()
 }
 
-// TestComposeTargetsGiveDeclaredAnswersOnEmulators asks each target of docker-compose.yml, with what is embedded in the
-// services' places: its URL is understood, faults strike by the proxies in front of
-// it, and the answers are the declared ones.
+// Embedded brokers replace the services of docker-compose.yml. Each target's URL must be accepted,
+// and faults must be injected through the proxies in front of the broker.
 func TestComposeTargetsGiveDeclaredAnswersOnEmulators(t *testing.T) {
 	t.Parallel()
 	claims := []boundary.Claim{boundary.PublishDedupLostResponse, boundary.PublishDedupNewProducer, boundary.SettleLostResponse, boundary.PublishDedupScope}
@@ -118,8 +117,8 @@ func TestComposeTargetsGiveDeclaredAnswersOnEmulators(t *testing.T) {
 	}
 }
 
-// TestComposeURLEnablesNATSTransactions: where a broker's transactions are for streams that Ensure made
-// for them alone, as NATS's are, the URL asks for that, and the claims have answers.
+// NATS supports transactions only on streams that Ensure created for them. The URL must request
+// such streams, so that the transaction claims get answers.
 func TestComposeURLEnablesNATSTransactions(t *testing.T) {
 	t.Parallel()
 	for _, e := range compose.Endpoints() {
@@ -137,8 +136,7 @@ func TestComposeURLEnablesNATSTransactions(t *testing.T) {
 	t.Error("docker-compose.yml has no such service")
 }
 
-// TestStoppedComposeServiceIsAbsentNotFailed: a service that isn't up is no failure, and the report says
-// what brings it up.
+// The report must also name the command that starts the service.
 func TestStoppedComposeServiceIsAbsentNotFailed(t *testing.T) {
 	t.Parallel()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -161,8 +159,6 @@ func TestStoppedComposeServiceIsAbsentNotFailed(t *testing.T) {
 	}
 }
 
-// TestComposeTargetsAreUniqueAndLikeEmbeddedOnes: the report tells the targets apart, and says of each what it
-// is like.
 func TestComposeTargetsAreUniqueAndLikeEmbeddedOnes(t *testing.T) {
 	t.Parallel()
 	seen := map[string]bool{}
@@ -233,9 +229,8 @@ func TestIsPlaintextRecognizesEachWayToRequestTLS(t *testing.T) {
 	}
 }
 
-// TestTLSBrokerSupportsOnlyConnectionFaults: a broker that wants TLS can be silenced and cut off in the suite's
-// probes though nobody looks into what it says; faults that strike operations are not
-// verifiable.
+// The proxy can't read TLS traffic, but it can still freeze and cut connections. Claims that need
+// a fault in a specific operation are not verifiable.
 func TestTLSBrokerSupportsOnlyConnectionFaults(t *testing.T) {
 	t.Parallel()
 	answersByConnection(t, rabbitOverTLS(t), boundary.PublishHalfOpen, boundary.DeliverHalfOpen)
@@ -260,7 +255,6 @@ func TestTLSHalfOpen(t *testing.T) {
 	}
 }
 
-// TestUnknownProtocolSupportsOnlyConnectionFaults: the same for a protocol that no fault proxy knows.
 func TestUnknownProtocolSupportsOnlyConnectionFaults(t *testing.T) {
 	t.Parallel()
 	for _, e := range compose.Endpoints() {
@@ -289,8 +283,8 @@ func answersByConnection(t *testing.T, target conformance.Target, others ...boun
 	}
 }
 
-// TestProbesNoticeIneffectiveConnectionFaults: a probe notices where connections live on that are said to be
-// cut, where there were none, and where a network carries that is said to be silent.
+// A probe must notice if connections survive a cut, if there was no connection to cut, or if a
+// frozen network still carries data.
 func TestProbesNoticeIneffectiveConnectionFaults(t *testing.T) {
 	t.Parallel()
 	says := func(n int) func(*conformance.Instance) {

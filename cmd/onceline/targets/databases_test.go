@@ -11,8 +11,7 @@ import (
 	"github.com/onceline/onceline/cmd/onceline/targets"
 )
 
-// TestDatabasesKeepCommitsAfterAKill: each is there, says what it is, and keeps over a kill what it had
-// committed.
+// Each database must also start and report its version.
 func TestDatabasesKeepCommitsAfterAKill(t *testing.T) {
 	t.Parallel()
 	if os.Getenv("ONCELINE_LOCAL") != "1" {
@@ -35,8 +34,6 @@ func TestDatabasesKeepCommitsAfterAKill(t *testing.T) {
 	}
 }
 
-// TestMissingOrInterruptedDatabasesAreReported: a machine without them, and one whose user gives up, is
-// told so.
 func TestMissingOrInterruptedDatabasesAreReported(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	ctx, cancel := context.WithCancel(t.Context())

@@ -11,8 +11,8 @@ import (
 	"github.com/onceline/onceline/conformance"
 )
 
-// TestEffectsPageMatchesTheDeclaredBoundaries: each cell of docs/reference/effects.md is what all boundaries declare that have
-// what is asked about, and each claim about effects has a cell.
+// Each cell of docs/reference/effects.md must match every boundary to which it applies, and each
+// effect claim must have a cell.
 func TestEffectsPageMatchesTheDeclaredBoundaries(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../../docs/reference/effects.md")

@@ -15,9 +15,9 @@ import (
 	"github.com/onceline/onceline/conformance"
 )
 
-// TestSettlesHandleExtremeDelaysAndReasons: a delay that no clock can add is refused and spends no handle,
-// and a reason larger than a message is cut between two letters and keeps none from
-// being dead-lettered. A letter has the marks of its last death alone, and no topic is
+// A delay that would overflow the clock is refused, and the handle stays usable. A reason that is
+// larger than a message is cut between two characters, and the message is still dead-lettered. A
+// dead-lettered message carries only the details of its latest dead-lettering. A topic can't be
 // its own dead-letter topic.
 func TestSettlesHandleExtremeDelaysAndReasons(t *testing.T) {
 	t.Parallel()

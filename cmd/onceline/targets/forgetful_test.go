@@ -13,8 +13,7 @@ import (
 	"github.com/onceline/onceline/internal/bubbletest"
 )
 
-// TestRestartClaimsAreAnsweredIfTopicsAreLost: of one whose restart leaves not even the topics, as with
-// streams in memory, the claims about restarts are answered still.
+// A broker with in-memory streams loses even its topics in a restart.
 func TestRestartClaimsAreAnsweredIfTopicsAreLost(t *testing.T) {
 	t.Parallel()
 	want := map[string]boundary.Answer{

@@ -41,8 +41,7 @@ func observed(t *testing.T, target conformance.Target, claim boundary.Claim) (an
 	return f.Observed, f.Reason
 }
 
-// TestPublishReplicationProbeDistinguishesOutcomes: a broker whose node is killed and stays away shows who else
-// has the messages.
+// The leader is killed and stays down, which shows whether other nodes have the messages.
 func TestPublishReplicationProbeDistinguishesOutcomes(t *testing.T) {
 	t.Parallel()
 	crash := func(i *conformance.Instance) {
@@ -88,8 +87,8 @@ func TestPublishReplicationProbeDistinguishesOutcomes(t *testing.T) {
 	}
 }
 
-// TestAckReplicationProbeDistinguishesOutcomes: an ack that is confirmed while the other nodes stand still
-// is one node's, also where only the second asking is.
+// If an ack is confirmed while the other nodes are frozen, only one node has it. That is also so
+// if only a retry of the ack is confirmed.
 func TestAckReplicationProbeDistinguishesOutcomes(t *testing.T) {
 	t.Parallel()
 	unanswered := func(times int) func(*conformance.Instance) {
@@ -128,8 +127,7 @@ func (slowStore) Apply(context.Context, broker.Message, broker.Position, func(co
 func (slowStore) Effects(context.Context, string) (int, error) { return 0, nil }
 func (slowStore) Close() error                                 { return nil }
 
-// TestStoreTimeoutIsNotReportedAsALoss: an effect for which a database had no time isn't lost; the
-// probe can't tell.
+// If the database times out, the probe has no answer.
 func TestStoreTimeoutIsNotReportedAsALoss(t *testing.T) {
 	t.Parallel()
 	bubbletest.Run(t, func(t *testing.T) {
@@ -143,8 +141,8 @@ func TestStoreTimeoutIsNotReportedAsALoss(t *testing.T) {
 	})
 }
 
-// TestCredentialsProbeDistinguishesOutcomes: what a stranger is answered is told apart, and a broker that
-// lets nobody in shows nothing.
+// The probe must distinguish the responses to wrong credentials. A broker that also refuses valid
+// ones gives no answer.
 func TestCredentialsProbeDistinguishesOutcomes(t *testing.T) {
 	t.Parallel()
 	refused := func(kind error) func(context.Context) (broker.Conn, error) {

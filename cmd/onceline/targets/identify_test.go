@@ -8,8 +8,7 @@ import (
 	"github.com/onceline/onceline/localstack/compose"
 )
 
-// A model is modelled also where it is reached by a URL. Of what is embedded
-// NATS alone is the vendor's own.
+// Of the embedded brokers, only NATS is the vendor's own server.
 func TestEmulatorsReachedByURLAreReportedAsModelled(t *testing.T) {
 	t.Parallel()
 	for _, e := range compose.Endpoints() {

@@ -8,8 +8,7 @@ import (
 	"github.com/onceline/onceline/conformance"
 )
 
-// TestEachMutantIsKilledByItsClaim: the suite kills each adapter that is broken on purpose, by the claim that
-// it violates, and with the answer that this is.
+// The claim must also get the answer that the mutant is expected to cause.
 func TestEachMutantIsKilledByItsClaim(t *testing.T) {
 	t.Parallel()
 	for _, b := range targets.Mutants() {
@@ -39,8 +38,7 @@ func TestEachMutantIsKilledByItsClaim(t *testing.T) {
 	}
 }
 
-// TestEachBrokerHasMutants: a mutant is of a target that is there, and none of the
-// brokers is left out.
+// Each mutant must also belong to a target that exists.
 func TestEachBrokerHasMutants(t *testing.T) {
 	t.Parallel()
 	broken := map[string]bool{}
@@ -75,8 +73,8 @@ var unkillable = map[boundary.Claim]string{
 	boundary.DeliverPush:          "no adapter is involved; TestPushProbeDistinguishesOutcomes shows the wrong answers by hooks",
 }
 
-// TestEachClaimCanFail: each claim is answered otherwise by a mutant, by the reference
-// implementation with a promise broken, or by a wrong store or pipeline.
+// For each claim, one of these must change the answer: a mutant, the in-memory broker with a
+// broken promise, a wrong store or a wrong pipeline.
 func TestEachClaimCanFail(t *testing.T) {
 	t.Parallel()
 	killed := map[boundary.Claim]bool{}

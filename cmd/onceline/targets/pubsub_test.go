@@ -31,8 +31,8 @@ func TestPubSubEmulatorIsAbsent(t *testing.T) {
 	}
 }
 
-// TestLocalBoundariesAreComplete: each local target of NATS and Pub/Sub declares an
-// answer with a source to all claims, and is like a target that there is.
+// Each local target of NATS and Pub/Sub must declare an answer with a source for every claim. Its
+// Like must name a target that exists.
 func TestLocalBoundariesAreComplete(t *testing.T) {
 	t.Parallel()
 	all := append(targets.Embedded(), targets.Local(nil)...)

@@ -64,7 +64,7 @@ func TestSharedServerStartsAndStopsOnce(t *testing.T) {
 	}
 }
 
-// What can't be started is tried once, and every target says why.
+// The start is tried only once.
 func TestSharedServerStartFailureReachesEveryTarget(t *testing.T) {
 	started := 0
 	s := &sharedServer[made]{name: "one", start: func(context.Context) (made, error) {

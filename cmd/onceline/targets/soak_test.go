@@ -68,8 +68,7 @@ func TestSoakPassesIfAKillLosesNothing(t *testing.T) {
 	})
 }
 
-// A publisher that has no answer asks again under the same ID, and is told that the
-// message is there.
+// If a response is lost, the publisher retries with the same ID and gets a Duplicate receipt.
 func TestSoakCountsDuplicates(t *testing.T) {
 	t.Parallel()
 	soakMemory(t, loseAnswers, func(s report.Soak) {
@@ -103,7 +102,7 @@ func TestSoakDetectsBrokenBrokers(t *testing.T) {
 	}
 }
 
-// What a broker holds back until it has another leader is not lost, and is counted.
+// Messages that a broker withholds until it has another leader are counted as stranded, not lost.
 func TestSoakDistinguishesStrandedFromLostMessages(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -143,7 +142,6 @@ func TestSoakDistinguishesStrandedFromLostMessages(t *testing.T) {
 	}
 }
 
-// What could not be told is no pass, and nothing hangs.
 func TestInconclusiveSoakNeitherPassesNorHangs(t *testing.T) {
 	t.Parallel()
 	t.Run("the disturbance fails", func(t *testing.T) {

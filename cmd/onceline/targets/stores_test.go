@@ -17,9 +17,8 @@ import (
 	"github.com/onceline/onceline/localstack/servers"
 )
 
-// TestStoresOnRealServersGiveDeclaredAnswers: effects behind stores on a real PostgreSQL, a real MariaDB, and a real
-// Redis or Valkey, are applied as often as declared, on a target that shares the server and
-// stops it.
+// The stores use PostgreSQL, MariaDB, and Redis or Valkey. The target shares each server, and
+// stops it at the end.
 func TestStoresOnRealServersGiveDeclaredAnswers(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

@@ -170,8 +170,7 @@ var wrongByPipeline = []struct {
 	{"relayed as a new copy each time", memoryTarget, boundary.PipelineCrossBroker, boundary.Twice},
 }
 
-// TestEachWrongPipelineIsSeen: a pipeline whose sink is written in one of the usual wrong
-// ways gives another answer, and the right one.
+// A pipeline whose sink has one of the common mistakes must give the expected different answer.
 func TestEachWrongPipelineIsSeen(t *testing.T) {
 	byName := map[string]conformance.Store{}
 	for _, s := range wrongPipelines() {

@@ -184,9 +184,8 @@ var wrongByStore = []struct {
 	{conformance.CallKeyed, "the marker first", map[boundary.Claim]boundary.Answer{boundary.EffectCallKeyedCrashBefore: boundary.Lost}},
 }
 
-// TestEachWrongStoreIsSeen: a store that is written in one of the usual wrong ways has
-// effects never or more than once, and the claims say so. The reference implementation
-// has positions, so that a store by position can be asked on it as well.
+// A store with one of the common mistakes loses or repeats effects, and the claims must show that.
+// The in-memory broker has positions, so stores that keep a position can be tested on it too.
 func TestEachWrongStoreIsSeen(t *testing.T) {
 	t.Parallel()
 	byStore := map[[2]string]conformance.Store{}

@@ -9,7 +9,6 @@ import (
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 )
 
-// TestMetricsEscapeLabelsAndAccumulateBuckets: text that would break a line is escaped, and buckets add up.
 func TestMetricsEscapeLabelsAndAccumulateBuckets(t *testing.T) {
 	with := attribute.NewSet(attribute.String("messaging.destination.name", "a\"b\\c\nd\xff"))
 	var b strings.Builder

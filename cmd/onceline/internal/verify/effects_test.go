@@ -8,8 +8,7 @@ import (
 	"github.com/onceline/onceline/conformance/report"
 )
 
-// TestEffectLinesSummarizeEachStoreAcrossTargets: what all targets together showed of a store is in its line, and a
-// store of which nothing could be asked is no good news.
+// A store that could not be tested must not look like a pass.
 func TestEffectLinesSummarizeEachStoreAcrossTargets(t *testing.T) {
 	t.Parallel()
 	found := func(claim, observed string) report.Finding { return report.Finding{Claim: claim, Observed: observed} }

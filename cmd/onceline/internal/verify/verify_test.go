@@ -25,7 +25,6 @@ func TestProgressPrintsNothingWithoutTargets(t *testing.T) {
 	}
 }
 
-// The result is printed even if its files can't be written any more.
 func TestResultIsPrintedEvenIfFilesCannotBeWritten(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "file")
@@ -60,7 +59,7 @@ func TestUndecidedMutantMakesTheRunInconclusive(t *testing.T) {
 	}
 }
 
-// A run of every local target in which everything differs is the longest output there is.
+// The output is longest if every local target runs and every answer differs.
 func TestVerifyFitsOneScreen(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
