@@ -104,8 +104,11 @@ func (s *Server) createSubscriptionLocked(topicName, name string, p QueuePropert
 	if t == nil {
 		return fmt.Errorf("%w: %s", ErrNotFound, topicName)
 	}
-	if err := checkName(name, 50); err != nil || strings.Contains(name, "/") {
+	if err := checkName(name, 50); err != nil {
 		return fmt.Errorf("%w: the name of subscription %q: %w", ErrInvalid, name, err)
+	}
+	if strings.Contains(name, "/") {
+		return fmt.Errorf("%w: the name of subscription %q contains a slash", ErrInvalid, name)
 	}
 	p.DuplicateDetection, p.Partitioned = false, false
 	path := t.path + "/Subscriptions/" + name

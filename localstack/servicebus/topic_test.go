@@ -1,9 +1,11 @@
 package servicebus_test
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -224,5 +226,15 @@ func TestScheduled(t *testing.T) {
 	sub := must(c.NewReceiverForSubscription("t", "s", nil))(t)
 	if m := receive(t, sub, 1)[0]; m.MessageID != "t" {
 		t.Errorf("got %s", m.MessageID)
+	}
+}
+
+func TestSubscriptionNameWithSlashIsRefusedWithItsCause(t *testing.T) {
+	s := servicebus.New()
+	defer s.Close(t.Context())
+	must(0, s.CreateTopic("t", servicebus.QueueProperties{}))(t)
+	err := s.CreateSubscription("t", "a/b", servicebus.QueueProperties{})
+	if !errors.Is(err, servicebus.ErrInvalid) || !strings.Contains(err.Error(), "slash") {
+		t.Errorf("got %v, want ErrInvalid that names the slash", err)
 	}
 }

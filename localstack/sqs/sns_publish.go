@@ -45,7 +45,10 @@ func readNotification(form url.Values) *notification {
 	for _, m := range formMembers(form, "MessageAttributes.entry") {
 		a := attribute{name: m.Get("Name"), kind: m.Get("Value.DataType"), value: m.Get("Value.StringValue"), set: true}
 		if a.binary = m.Has("Value.BinaryValue"); a.binary {
-			value, _ := base64.StdEncoding.DecodeString(m.Get("Value.BinaryValue")) // invalid base64 may give an empty value, which check refuses
+			value, err := base64.StdEncoding.DecodeString(m.Get("Value.BinaryValue"))
+			if err != nil {
+				value = nil // check refuses an empty value
+			}
 			a.value = string(value)
 		}
 		if err := a.check(); err != nil {
