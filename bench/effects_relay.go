@@ -25,7 +25,7 @@ var relayRows = []effectRow{
 	{name: "relay-latency", title: "Median time from a commit to the broker, idle relay", metric: latency, rtt: near, onceline: relayLatency},
 }
 
-// A relayLoad describes the backlog that a relay row sends.
+// A relayLoad describes the messages that wait in the outbox at the start of a relay benchmark.
 type relayLoad struct {
 	keys    int
 	delayed bool // rows that are due in three days precede the backlog

@@ -23,8 +23,8 @@ import (
 
 var postgresSystem = system{name: "postgres", title: "PostgreSQL", startDatabase: servers.StartPostgres}
 
-// An effectTrial is one measurement on empty tables and a new topic. The proxies
-// add network delay only while timed runs, or after setDelays(true).
+// An effectTrial is one measurement on empty tables and a new topic. The proxies add network
+// delay only during a call of [effectTrial.timed], or after setDelays(true).
 type effectTrial struct {
 	settings
 	database, broker *server
@@ -117,10 +117,10 @@ func startLoops(ctx context.Context, loops ...func(context.Context) error) (_ co
 	}
 }
 
-// timed runs loops until done returns n, and returns the rate in messages per
-// second. Timing starts after a tenth of the messages. It ends at the last
-// message, or after three times the -time flag. Any remaining messages are
-// processed without network delay.
+// timed measures a rate in messages per second. It runs the functions in loops concurrently
+// until done, which counts the finished messages, returns n. Timing starts after a tenth of the
+// messages. It ends at the last message, or after three times the -time flag. Any remaining
+// messages are processed without network delay.
 func (t *effectTrial) timed(ctx context.Context, n int, done func() int64, loops ...func(context.Context) error) (float64, error) {
 	if err := t.setDelays(true); err != nil {
 		return 0, err

@@ -63,10 +63,13 @@ func withRoute(hs broker.Headers, topic, route string) broker.Headers {
 	return append(slices.Clip(hs), broker.Header{Key: RouteHeader, Value: route})
 }
 
-// stamp returns a hash of place, m.Copy and m's dead-letter headers. A place is the name of a
-// source or destination, as in Options.From. The hash changes if m is redriven, which changes
-// Copy. It also changes if m is dead-lettered again, which moves m to another place and
-// replaces those headers.
+// stamp returns a hash that a bridge stores in a dead-lettered message when it moves the
+// message. movedSince compares it later, to detect whether the message was redriven or
+// dead-lettered again after that move.
+//
+// The hash covers place (the name of a source or destination, as in Options.From), m.Copy and
+// m's dead-letter headers. A redrive changes Copy. Another dead-lettering changes the place and
+// the headers.
 func stamp(m *broker.Message, place string) string {
 	fields := []string{place, m.Copy}
 	for _, name := range []string{"source", "reason", "attempts"} {
@@ -104,8 +107,8 @@ func (o *Options) identify(d *broker.Delivery) (id, copied string) {
 
 // logicalID returns the ID by which the bridge recognizes a message that it has already moved.
 // That is usually t.id. But if the producer did not use Onceline, each of its retries can
-// arrive with a different Message.ID. logicalID then returns the ID from package origin, which
-// those retries share.
+// arrive with a different Message.ID. logicalID then returns a hash of the producer's dedup ID
+// and the message's content, which is the same for all those retries.
 func logicalID(t *task) string {
 	o, _ := origin.Of(&t.d.Message)
 	return cmp.Or(o.ContentID(), t.id)

@@ -90,8 +90,9 @@ type Options struct {
 	// would move it forever. A dead-lettered message may return to the places that it left
 	// before its last dead-lettering.
 	From, To string
-	// Hops is the most places in a message's [PathHeader]. Refused applies to a message that
-	// would exceed it. Zero means 16.
+	// Hops limits how many times bridges may move a message, which is counted by the entries of
+	// its [PathHeader]. A message that would exceed the limit is handled by the policy in
+	// [Options].Refused. Zero means 16.
 	Hops int
 
 	// HoldOff is the time to wait before the first Receive call. It makes it unlikely that a

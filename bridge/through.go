@@ -46,9 +46,10 @@ func (t *through[T]) Publish(ctx context.Context, msgs ...broker.Message) ([]bro
 	b := dedup.Batch{Keys: make([]dedup.Key, len(msgs)), Lanes: make([]string, len(msgs))}
 	for i := range msgs {
 		b.Lanes[i] = msgs[i].Key
-		// The inbox's dedup key for a deliberate copy is ID + NUL + Copy. An outbox allows no
-		// NUL in an ID, so that can't equal the dedup key of another message. If ID or Copy
-		// contains a NUL, the dedup key is left empty, which makes the inbox fail that message.
+		// Choose the key by which the inbox recognizes duplicates. A deliberate copy needs a
+		// key of its own, so it gets ID + NUL + Copy. That key can't collide with an ordinary
+		// message's ID, because the outbox refuses IDs that contain a NUL. If ID or Copy does
+		// contain a NUL, the key stays empty, and the inbox fails that message.
 		switch m := &msgs[i]; {
 		case strings.IndexByte(m.ID+m.Copy, 0) >= 0:
 		case m.Copy != "" && m.ID != "":

@@ -87,8 +87,7 @@ func (b *Batcher) Go(ctx context.Context, m Message, done func(Receipt)) {
 }
 
 // Publish implements [Publisher]. Concurrent calls share batches, and so round trips. The
-// messages of one call may go to several lanes. An error of one batch doesn't affect the
-// others.
+// messages of one call may be split among several batches, which succeed or fail independently.
 //
 // When ctx ends, Publish returns at once. Queued messages are withdrawn and Refused. Messages
 // in flight are Unknown, and their batch continues for the other callers. So don't modify the

@@ -81,10 +81,14 @@ func (b *breaker) recordFailure(now time.Time, first bool) (opened bool) {
 // opened the breaker.
 //
 // Postponed messages may be waiting for a later message, which an open breaker would delay. So
-// the breaker opens only if no more deliveries can be parked, and nacking the overflow has not
-// led to a success. Nacking counts as unsuccessful once a nacked message has been redelivered
-// (returned is true), or after postponedPerParked times as many postponements as there are
-// parked deliveries.
+// the breaker opens only as a last resort, when two conditions hold.
+//
+// First, parkingFull is true: the consumer has no room for more deliveries that wait for a
+// retry, and nacks any further ones. parked is the number of waiting deliveries.
+//
+// Second, those nacks have not led to a message that succeeds. If a nacked message has been
+// redelivered (returned is true), that is assumed once the postponements reach parked, and at
+// least outageThreshold. Otherwise it takes postponedPerParked times as many postponements.
 func (b *breaker) recordPostponement(now time.Time, parked int, parkingFull, returned bool) (opened bool) {
 	b.postponed++
 	enough := max(parked, outageThreshold)

@@ -11,8 +11,9 @@ import (
 
 const shortenLease = "shorten the handler's lease in the test (dedup.CallOptions.Bound, dedup.LeaseOptions.Lease)"
 
-// storeClaims holds, for one scenario, the claim that tests each kind of dedup store in it. A
-// failure report suggests a store only if the broker declares the answer Once for that claim.
+// storeClaims lists the conformance claims that show whether a dedup store fixes a scenario's
+// failure. It has one claim for each kind of store. A failure report suggests a store only if
+// the broker's declared answer to that store's claim is Once.
 type storeClaims struct{ inbox, position, call boundary.Claim }
 
 // advise returns the fixes for the failed run of a scenario.

@@ -57,12 +57,14 @@ type Test struct {
 	ReplayAfter time.Duration
 
 	// MaxPostpone is how long a handler may keep postponing one message, for example while it
-	// waits for the lease of a crashed consumer. A longer wait fails the scenario, but not
-	// before the message's 20th delivery.
+	// waits for the lease of a crashed consumer. The scenario fails once this time has passed
+	// and the message has been delivered at least 20 times.
 	//
-	// Zero means two hours, or two minutes with RealTime. If RealTime is set and MaxPostpone is
-	// zero, only one run may wait for more than ten seconds. Later runs that keep postponing
-	// are stopped early, and reported as not tested.
+	// Zero means two hours, or two minutes with RealTime.
+	//
+	// With RealTime, zero also keeps the whole test short. After one run of a scenario has
+	// waited for more than ten seconds, any later run that keeps postponing is stopped early
+	// and reported as not tested. Set MaxPostpone to let every run wait.
 	MaxPostpone time.Duration
 }
 

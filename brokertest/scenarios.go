@@ -29,11 +29,13 @@ const (
 	// another goroutine is lost.
 	CrashAfterAck Scenario = "crash-after-ack"
 	// FailBeforeEffect fails each call to a dependency without applying it. In one run the call
-	// fails once. In another run it keeps failing while the handler retries. The scenario is
-	// skipped if the handler calls no wrapper.
+	// fails once. In another run it keeps failing while the handler retries. Faults are
+	// injected through this package's wrappers, such as [OpenDB], [Client] and [Dependency].
+	// The scenario is skipped if the handler uses none of them.
 	FailBeforeEffect Scenario = "fail-before-effect"
 	// FailAfterEffect applies each call to a dependency and then returns an error, as if the
-	// response were lost. The scenario is skipped if the handler calls no wrapper.
+	// response were lost. Like [FailBeforeEffect], it is skipped if the handler uses none of
+	// this package's wrappers.
 	FailAfterEffect Scenario = "fail-after-effect"
 	// Overlap gives a message to a second consumer while the first still handles it.
 	Overlap Scenario = "overlap"

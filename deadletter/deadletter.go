@@ -95,13 +95,15 @@ type Result struct {
 // ErrOtherSource is passed to Options.Report for a message that failed in another topic.
 var ErrOtherSource = errors.New("the message failed in another topic")
 
-// Delete removes the messages of from that o.Filter selects. The zero Filter removes all.
+// Delete removes the dead-lettered messages that match o.Filter. It reads them from the entity
+// given as from. The zero Filter removes all.
 func Delete(ctx context.Context, c broker.Conn, from broker.Entity, o Options) (Result, error) {
 	return removeSelected(ctx, c, from, o, func([]*broker.DeadLetteredMessage, []error) error { return nil })
 }
 
-// Redrive publishes the messages of from that o.Filter selects to topic, and removes each
-// one after the broker has confirmed it.
+// Redrive publishes dead-lettered messages to topic again. It reads the entity given as from,
+// and takes the messages that match o.Filter. It removes each message after the broker has
+// confirmed its publish.
 //
 // A message keeps its ID and gets a new Copy, so the topic delivers it even inside its dedup
 // window. Every group of the topic gets it. An inbox skips it in the groups that had

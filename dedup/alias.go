@@ -11,10 +11,11 @@ import (
 // KeyOf returns the key that the handlers of this package use for m. For a message that Onceline
 // published, that is Key{ID: m.ID}.
 //
-// If a producer that doesn't use Onceline sent m to SQS FIFO, Service Bus or NATS, m.ID identifies
-// only this stored copy, and a retry has a different ID. The key then also matches that producer's
-// retries. It also matches markers that are stored under the bare dedup ID, which is the ID
-// exactly as the producer set it.
+// A producer that doesn't use Onceline may have sent m to SQS FIFO, Service Bus or NATS. m.ID
+// then identifies only this stored copy, and the producer's retry arrives with a different ID.
+// For such a message, the returned key has extra, hidden information, so that an inbox still
+// recognizes the retries as duplicates. The key also matches a marker that was stored under the
+// dedup ID exactly as the producer set it.
 //
 // You may set Consumer and At in the returned key. If you change its ID, the key matches only that
 // ID.

@@ -7,13 +7,14 @@ import (
 	"slices"
 )
 
-// Batch is the input of [Inbox.Apply]. It has a key for each message.
+// Batch is the input of [Inbox.Apply]. Keys has the dedup key of each message.
 type Batch struct {
 	Keys []Key
 	// Lanes has the ordering key of each message, or "" for a message without one. It may be
-	// nil. Messages with the same ordering key form a lane. If an earlier message of a lane
-	// is not applied, the later ones are [InFlight] with [ErrHeldBack]. A message that is
-	// outside the window doesn't block its lane.
+	// nil. Messages with the same ordering key form a lane, which is unrelated to the lanes of
+	// an outbox. If a message is not applied, the later messages of its lane aren't either:
+	// their outcome is [InFlight] with [ErrHeldBack]. A message with the outcome
+	// [OutsideWindow] doesn't block its lane.
 	Lanes []string
 }
 
@@ -33,14 +34,15 @@ func OnceBatch[T, M any](ctx context.Context, in *Inbox[T], msgs []M, key func(M
 }
 
 // Effects is a function that applies the effects of several messages in tx. fresh lists the
-// indexes of those messages in ascending order. If message i fails, the function undoes its effect
-// and sets failed[i]. Returning an error rolls back the whole transaction. The function may be
-// called several times for the same messages.
+// indexes of the messages to apply, which are those that aren't duplicates, in ascending order.
+// If message i fails, the function undoes its effect and sets failed[i]. Returning an error
+// rolls back the whole transaction. The function may be called several times for the same
+// messages.
 type Effects[T any] func(ctx context.Context, tx T, fresh []int, failed []error) error
 
 // Apply is the core of [OnceBatch], for stores that have a faster way to apply many effects. It
-// splits b into transactions. In each, it claims the markers, calls effects for the fresh messages,
-// removes the markers of failed messages and commits.
+// splits b into transactions. In each, it inserts the markers, calls effects for the messages
+// that had no marker yet, removes the markers of failed messages and commits.
 //
 // If the store refuses a transaction and any of its messages may be the cause, Apply retries each
 // message in its own transaction.
@@ -397,9 +399,9 @@ func (in *Inbox[T]) runEffects(ctx context.Context, tx T, is []int, failed []err
 	return -1
 }
 
-// HoldBack sets failed[i] to [ErrHeldBack] for each message in fresh that follows a failed message
-// of its lane. An implementation of [Effects] calls it after a failure, before it runs any effect
-// again.
+// HoldBack sets failed[i] to [ErrHeldBack] for each message i in fresh that follows a failed
+// message with the same ordering key. lanes has the ordering keys, as in [Batch].Lanes. An
+// implementation of [Effects] calls it after a failure, before it runs any effect again.
 func HoldBack(lanes []string, fresh []int, failed []error) {
 	if lanes == nil {
 		return

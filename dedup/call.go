@@ -17,13 +17,13 @@ const (
 	// CallStarted means that an attempt has begun. After [Call].Due the attempt counts as
 	// abandoned, and it is unknown whether the provider executed the call.
 	CallStarted CallState = iota + 1
-	// CallDone means that the call succeeded. Result is the provider's response.
+	// CallDone means that the call succeeded. [Call].Result is the provider's response.
 	CallDone
 	// CallUnresolved means that the provider may have executed the call, and that a retry could
 	// execute it twice. An operator or [Calls.Reconcile] must decide; see [Calls.Open].
 	CallUnresolved
-	// CallFree means that the call was definitely not executed. The next copy of the message
-	// may make it.
+	// CallFree means that the call was definitely not executed. The call may be made when its
+	// message is delivered again.
 	CallFree
 )
 
@@ -72,9 +72,10 @@ type CallDriver interface {
 	// ChangeCall replaces the stored record with c and increments its version, provided that
 	// the stored version is c.Version. It reports whether it replaced the record.
 	ChangeCall(ctx context.Context, c Call) (bool, error)
-	// OpenCalls returns up to limit records of a consumer that are CallUnresolved, or
-	// CallStarted with a Due at or before due. The records are sorted by marker, and begin
-	// after the marker after.
+	// OpenCalls returns up to limit of a consumer's records that need reconciliation. These are
+	// the CallUnresolved records, and the CallStarted records whose Due is not later than due.
+	// The records are sorted by marker. For paging, only markers greater than the argument
+	// after are included.
 	OpenCalls(ctx context.Context, consumer string, due time.Time, after Marker, limit int) ([]Call, error)
 	// ExpireCalls deletes a consumer's CallDone and CallFree records that were last changed
 	// before the given time. It returns how many it deleted.
@@ -115,8 +116,8 @@ type CallOptions struct {
 	//
 	// Zero means that the provider has no idempotency keys, so such a call is never retried.
 	Idempotent time.Duration
-	// Bound is the timeout of one attempt. Another attempt may begin shortly after it, with a
-	// margin for clock differences. Zero means a minute.
+	// Bound is the timeout of one attempt. If an attempt records no result, the next one may
+	// begin after Bound plus a margin for clock differences. Zero means a minute.
 	Bound time.Duration
 	// Window is how long the record of a finished call is kept, including its response. It must
 	// not be shorter than Idempotent. Zero means seven days, or Idempotent if that is longer.
@@ -136,7 +137,8 @@ type CallOptions struct {
 	// Rand returns random numbers in [0, 1) for the backoff's jitter. Nil means
 	// math/rand/v2.
 	Rand func() float64
-	// Took works like [Options].Took.
+	// Took, if not nil, gets the duration of each call of Once, for metrics. See
+	// [Options].Took.
 	Took func(messages int, took time.Duration)
 }
 
@@ -235,9 +237,9 @@ func (c *Calls) Open(ctx context.Context, after Call, limit int) ([]Call, error)
 	})
 }
 
-// Resolve records that the provider executed a call. From then on, duplicates get result as the
-// response. call must come from [Calls.Open] or [Calls.Find]. If its record has changed since,
-// or is done, the error is [broker.ErrConflict].
+// Resolve records that the provider executed a call whose outcome was unknown. From then on,
+// duplicates get result as the response. call must come from [Calls.Open] or [Calls.Find]. If
+// its record has changed since, or is done, the error is [broker.ErrConflict].
 func (c *Calls) Resolve(ctx context.Context, call Call, result []byte, note string) error {
 	call.Result = result
 	return c.decide(ctx, call, CallDone, note)
@@ -276,9 +278,10 @@ const (
 	DidNot
 )
 
-// Reconcile passes each call of [Calls.Open] to ask, and records the definite answers. It
-// returns how many calls it decided. ask looks the call up at the provider. It may return
-// DidNot only if the provider hasn't executed the call and can no longer do so.
+// Reconcile decides the calls that [Calls.Open] lists, and returns how many it decided. It
+// passes each call to the function ask, which looks the call up at the provider, and it records
+// the answers TookPlace and DidNot. ask may return DidNot only if the provider hasn't executed
+// the call and can no longer do so.
 //
 // If ask fails, its call stays open and the error is included in the returned error. Reconcile
 // stops when ctx ends.

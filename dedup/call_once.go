@@ -13,24 +13,26 @@ import (
 	"github.com/onceline/onceline/broker"
 )
 
-// Once calls do once for id, and returns the provider's response. For a [Duplicate] it returns
-// the stored response. do should send key as the idempotency key. The key has 32 characters and
-// is the same for every attempt of id.
+// Once makes an external call once for id, and returns the provider's response. For a
+// [Duplicate] it returns the stored response. The function do makes the call, and should send
+// its argument key as the idempotency key. The key has 32 characters and is the same for every
+// attempt of id.
 //
 // If id was used with a different request, the error is [ErrOtherRequest], unless that earlier
 // call was definitely not executed. A nil request skips this check. An id over 16 KiB is
 // [broker.ErrInvalid].
 //
-// The error of do decides the outcome:
+// The error that the function do returns decides the outcome:
 //   - nil: the call succeeded, and the outcome is [Applied].
 //   - [NotDone]: the call was not executed, and the outcome is [Failed].
 //   - Any other error, or a panic: the outcome is [Unknown]. If the provider still remembers
 //     the key, the next copy retries the call. Otherwise every copy gets [ErrUnresolved] until
 //     the call is reconciled.
 //
-// The context of do ends after [CallOptions].Bound, and before the provider forgets the key. do
-// must respect it, also in its own retries. Once blocks for do and the store. If another copy
-// is making the call, Once returns [InFlight] without waiting.
+// The context that is passed to the function do ends after [CallOptions].Bound, or earlier if
+// the provider is about to forget the key. The function must respect that context, also in its
+// own retries. Once blocks while the function and the store work. If the call is in progress
+// for another copy of the message, Once returns [InFlight] without waiting.
 func (c *Calls) Once(ctx context.Context, id string, request []byte, do func(ctx context.Context, key string) ([]byte, error)) (Outcome, []byte, error) {
 	defer c.stats.begin(1, c.o.Took).end()
 	outcome, result, err := c.once(ctx, id, request, do)
@@ -274,10 +276,10 @@ func retryCallStore[A any](ctx context.Context, c *Calls, until time.Time, f fun
 	return a, withContextCause(ctx, err)
 }
 
-// CallHandler returns a handler for [broker.Consume] that uses c to call do once for each
-// message. It settles messages as [Handler] does. If a call's outcome is unknown or unresolved,
-// its message is retried after each RetryDelay, without counting an attempt, until the call
-// succeeds or is reconciled.
+// CallHandler returns a handler for [broker.Consume] that makes one external call for each
+// message. It passes the function do to [Calls.Once]. It settles messages as [Handler] does. If
+// a call's outcome is unknown or unresolved, its message is retried after each RetryDelay,
+// without counting an attempt, until the call succeeds or is reconciled.
 func CallHandler(c *Calls, do func(ctx context.Context, key string, d *broker.Delivery) ([]byte, error), options ...HandlerOption) broker.Handler {
 	h := newHandling(options).attach(&c.stats, &c.ids, c.o.Window)
 	return func(ctx context.Context, d *broker.Delivery) error {

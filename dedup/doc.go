@@ -19,7 +19,7 @@
 //   - [Outbox] and [Relay], to publish a message if and only if a transaction commits, at once
 //     or after a delay.
 //   - [Position] and [Follow], to keep one offset per partition instead of markers.
-//   - [Versioned], to write states that carry a version, without markers.
+//   - [Versioned], to update a row only if the message has a newer version, without markers.
 //   - [Calls] and [Lease], for effects outside the database, such as a payment.
 //
 // The stores are in the packages postgres, mysql, sqlite and redis below this one. [Open] opens a

@@ -11,15 +11,15 @@ import (
 // claims.
 type Claim uint8
 
-// The claims. Zero is not a valid claim, so a claim that a store forgets to set never permits
-// an effect.
+// The results of inserting a marker. Zero is not a valid result, so a store that forgets to set
+// one never permits an effect.
 const (
 	// Fresh means that the marker is now in the transaction, and is stored if the transaction
 	// commits.
 	Fresh Claim = iota + 1
 	// Seen means that the marker exists. It was committed, or inserted earlier in this transaction.
 	Seen
-	// Held means that another open transaction has the marker.
+	// Held means that another transaction has inserted the marker and is still open.
 	Held
 	// Outside means that Key.At is not in the period for which the store keeps markers. The outcome
 	// is [OutsideWindow].
@@ -55,28 +55,31 @@ const (
 // transaction type. All methods are safe for concurrent use. Each transaction is used by
 // one goroutine at a time.
 //
-// A store that expires markers must delete the markers of one Claim call together, or in
-// the order of [Marker.Compare].
+// A store that expires markers must delete the markers of one Claim call either all at once, or
+// in the order of [Marker.Compare].
 type Driver[T any] interface {
 	// Transact runs f in a new transaction at READ COMMITTED or an equivalent level. It commits if
 	// f returns nil. Otherwise, also after a panic, it rolls back and returns f's error. It limits
 	// how long the transaction may wait for a statement or for its client, so that a frozen
 	// consumer doesn't keep its markers locked for ever.
 	//
-	// An ended ctx causes a rollback, but doesn't interrupt a commit, whose outcome would then be
-	// unknown. A commit without a response is [ErrCommitUnknown]. A transaction that couldn't
-	// begin, or lost its connection before the commit was sent, is [ErrLost]. Both errors wrap the
-	// store's error and f's error. If the store refused the commit, the error is neither of the
-	// two.
+	// If ctx ends, the transaction is rolled back. A commit in progress is not interrupted,
+	// because its outcome would then be unknown.
+	//
+	// If a commit gets no response, the error is [ErrCommitUnknown]. If the transaction
+	// couldn't begin, or lost its connection before the commit was sent, the error is
+	// [ErrLost]. Both errors wrap the store's error and f's error. If the store refused the
+	// commit, the error is neither of the two.
 	Transact(ctx context.Context, f func(tx T) error) error
 	// Claim tries to insert markers in tx and writes each result to claims, which has the same
 	// length. The markers are distinct and sorted by [Marker.Compare] (PG-F-10). Where the store
 	// can detect it, Claim doesn't wait for another transaction that holds a marker.
 	//
-	// It returns [ErrVerify] for a transaction that can't give the guarantee, such as one at
-	// another isolation level.
+	// It returns [ErrVerify] if tx can't detect duplicates reliably, for example because of its
+	// isolation level.
 	Claim(ctx context.Context, tx T, markers []Marker, claims []Claim) error
-	// Release deletes markers that were Fresh in tx.
+	// Release deletes markers that Claim has inserted in tx, that is, markers whose result was
+	// Fresh.
 	Release(ctx context.Context, tx T, markers []Marker) error
 	// Savepoint sets a savepoint in tx, which has at most one. If again is true, tx
 	// already has a savepoint, and the new one replaces it.
@@ -144,7 +147,7 @@ type CheckpointRow struct {
 	// Term is the term of the owner that took the checkpoint.
 	Term  int64
 	State CheckpointState
-	// Note explains the State.
+	// Note is text for an operator that explains State, such as why the output was lost.
 	Note string
 	// Taken is the time of the checkpoint by the owner's clock, to the microsecond.
 	Taken time.Time

@@ -22,8 +22,9 @@ type Log struct {
 	// Batch is the most messages that one Receive requests. Together with [Options].MaxBatch,
 	// it limits how many messages of a partition share a transaction. Zero means 500.
 	Batch int
-	// MaxInFlight is the most messages that are received but not yet applied. A partition whose
-	// effects keep failing can use up this limit. Zero means ten times Batch.
+	// MaxInFlight is the most messages that are received but not yet applied. All partitions
+	// share the limit, so one whose effects keep failing can use it up. Zero means ten times
+	// Batch.
 	MaxInFlight int
 	// MaxAttempts is how often an effect is tried before its message is dead-lettered and
 	// skipped. Zero means no limit, so the later messages of the partition wait.
@@ -95,17 +96,19 @@ func (l *Log) pause(ctx context.Context, n int) bool {
 // offsets ahead of them. It also reopens the receiver if a position couldn't be loaded when
 // its partition was assigned, so that it never skips messages unnoticed.
 //
-// Follow returns [ErrLogRewound] if a partition's offsets go backwards. That is the case if a
-// new message's offset is at or below the position that was stored when the partition was
-// assigned, or at or below an offset that was delivered since. Follow can't detect a log that
-// was truncated and has regrown past the position before the assignment. The adapter reports
-// offsets that retention has deleted to Log.ErrorHook.
+// Follow returns [ErrLogRewound] if a partition's offsets go backwards, as they do after the
+// topic is recreated or truncated. It compares each new message's offset with the position that
+// was stored when the partition was assigned, and with the offsets delivered since. So it can't
+// detect a truncation if the log has grown past the stored position again before the partition
+// is assigned. If retention has deleted unread messages, the adapter reports that to
+// Log.ErrorHook.
 //
 // A failed effect is retried with backoff. The later messages of its partition wait, because a
 // position covers all earlier offsets. If an effect returns broker.Poison or fails
 // Log.MaxAttempts times, its message is dead-lettered, and then the position moves past it. A
-// crash between these two steps dead-letters the message twice. broker.Postpone sets the pause
-// and doesn't count as an attempt. Nor does an unavailable or busy store.
+// crash between these two steps dead-letters the message twice. If an effect returns
+// broker.Postpone, it is retried after the requested delay, and the attempt isn't counted. An
+// attempt isn't counted either if the store was unavailable or busy.
 //
 // Messages are acked once their effects are committed. The acks only keep the broker's own
 // offsets useful for monitoring. The stored position decides what is applied, so a failed ack

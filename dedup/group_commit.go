@@ -15,11 +15,11 @@ import (
 // GroupCommit makes [Handler] commit concurrent deliveries together, which saves most round trips
 // and commits under load. The other handlers ignore it.
 //
-// The argument is the maximum number of open transactions; zero or less means 8. While fewer are
-// open, a delivery starts at once in a transaction of its own. Otherwise it waits, and shares the
-// next transaction with up to [Options].MaxBatch others. Each delivery occupies a worker, so set
-// ConsumeOptions.Workers far above transactions, for example to 1,000. Use 1 transaction for
-// SQLite.
+// The argument is the maximum number of open transactions; zero or less means 8. While fewer
+// are open, a delivery starts at once in a transaction of its own. Otherwise it waits, and
+// shares the next transaction with up to [Options].MaxBatch others. Each delivery occupies a
+// worker, so set ConsumeOptions.Workers far above the number of transactions, for example to
+// 1,000. Use 1 transaction for SQLite.
 //
 // Deliveries that share a transaction form a group. The effects of a group run one after another,
 // sorted by the deliveries' Key. Each gets its own delivery's context. An effect must not change

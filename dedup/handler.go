@@ -35,9 +35,9 @@ type handling struct {
 // To set [Key].At, read the time of the business event from the message. Use [broker.Message].Time
 // only if the producer keeps it the same after a restart.
 //
-// For a message from a producer that doesn't use Onceline, f may be called a second time, with
-// d.ID set to the dedup ID as that producer assigned it. If the key depends on d.ID, it then also
-// matches the producer's retries, as with [KeyOf].
+// For a message from a producer that doesn't use Onceline, f may be called twice. In the second
+// call, d.ID is the dedup ID exactly as that producer set it. This lets the handler recognize
+// the producer's retries, provided that f derives the key from d.ID. See [KeyOf].
 func KeyFrom(f func(d *broker.Delivery) Key) HandlerOption {
 	return func(h *handling) { h.key = f }
 }
@@ -54,8 +54,8 @@ func Unordered() HandlerOption { return func(h *handling) { h.unordered = true }
 // is called concurrently and must not block. The default logs with slog.
 //
 // If [IDCheck] finds suspicious IDs, f gets the first warning and then one a minute.
-// [Stats].SuspectIDs counts them all. If the window is too short for the entity in [Serves], f gets
-// one warning at the start.
+// [Stats].SuspectIDs counts them all. If [Serves] is among the options and the store's window
+// is too short for that entity, f gets one warning at the start.
 func WarnHook(f func(warning string)) HandlerOption { return func(h *handling) { h.warn = f } }
 
 // WithoutIDCheck turns off the [IDCheck]. Use it if you know that the IDs are good and the warnings
@@ -132,9 +132,9 @@ func (h *handling) countDecision(d decision) {
 	}
 }
 
-// Handler returns a handler for [broker.Consume] that uses in to apply effect once for each
-// message. Use it with the semantics AtLeastOnce. The outcome decides how the message is
-// settled:
+// Handler returns a handler for [broker.Consume] that applies effect once for each message, and
+// records the markers in the given inbox. Consume must run with the semantics AtLeastOnce. The
+// outcome decides how the message is settled:
 //
 //	Applied, Duplicate  acked
 //	InFlight, Unknown   postponed for RetryDelay, without counting an attempt
@@ -144,8 +144,9 @@ func (h *handling) countDecision(d decision) {
 // A message with an invalid key is dead-lettered. Each message has its own transaction, unless
 // [GroupCommit] is among the options.
 //
-// A message keeps its ID when it is resubmitted from a dead-letter queue, replayed or cloned for a
-// delay, whatever its [broker.Message].Copy. Such a copy is applied only if the message never was.
+// A message keeps its ID when it is resubmitted from a dead-letter queue, replayed, or
+// published again to delay it. The inbox ignores [broker.Message].Copy, so it applies such a
+// copy only if no earlier copy was applied.
 func Handler[T any](in *Inbox[T], effect func(ctx context.Context, tx T, d *broker.Delivery) error, options ...HandlerOption) broker.Handler {
 	h := newHandling(options).attach(&in.stats, &in.ids, windowOf(in.driver))
 	apply := func(ctx context.Context, k Key, d *broker.Delivery) (Outcome, error) {
@@ -198,16 +199,17 @@ func (h *handling) handlerError(outcome Outcome, err error) error {
 	return broker.Postpone(err, h.delay)
 }
 
-// HandleBatch applies effect once for each of ds, in as few transactions as [OnceBatch], and
-// settles all of them on r. It settles as [Handler] does, but nacks a message instead of postponing
-// it. If the broker limits the number of deliveries, the nacked delivery counts towards that limit.
+// HandleBatch applies effect once for each delivery in ds, and settles all of them on r. It
+// shares transactions among the deliveries, as [OnceBatch] does. It settles as [Handler] does,
+// but nacks a message instead of postponing it. If the broker limits the number of deliveries,
+// the nacked delivery counts towards that limit.
 //
 // HandleBatch doesn't extend leases, so keep a batch small enough to finish within one lease.
 //
-// If an effect returns broker.Poison, its message is dead-lettered. If it returns broker.Postpone,
-// the message is nacked with that delay. [DeadLetterWhen] decides about other failures. Unless
-// [Unordered] is among the options, a message is not applied if an earlier message with its Key was
-// not.
+// If an effect returns broker.Poison, its message is dead-lettered. If it returns
+// broker.Postpone, the message is nacked with that delay. [DeadLetterWhen] decides about other
+// failures. Unless [Unordered] is among the options, a message is not applied if an earlier
+// message with the same ordering key was not applied.
 //
 // The results and the settlements are in the order of ds, and each settlement has its outcome. The
 // error joins the errors of the store and of settling. An effect's error is only in its result.

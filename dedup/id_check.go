@@ -12,11 +12,12 @@ import (
 	"github.com/onceline/onceline/internal/idshape"
 )
 
-// IDCheck warns of dedup IDs that defeat deduplication. If the producer generates a new ID for
-// each attempt, duplicates go undetected. An ID that is a hash of the body merges two real
-// messages with equal bodies, and the second is lost. The check compares each message with the
-// last few, and its warnings are only suspicions. It is safe for concurrent use. [Handler] and the
-// other handlers include one.
+// IDCheck warns of dedup IDs that defeat deduplication. It looks for two mistakes. If the
+// producer generates a new ID for each attempt, duplicates go undetected. If the ID is a hash
+// of the body, two distinct messages with equal bodies count as one, and the second is lost.
+//
+// The check compares each message with recent ones, and its warnings are only suspicions. It is
+// safe for concurrent use. [Handler] and the other handlers run this check by default.
 type IDCheck struct {
 	mu   sync.Mutex
 	seed maphash.Seed
@@ -25,7 +26,8 @@ type IDCheck struct {
 	next int
 }
 
-// bodyID is the record of one checked message.
+// bodyID is what an IDCheck remembers of a recent message: a hash of its content, and its ID.
+// With it, the check detects the same content arriving under another ID.
 type bodyID struct {
 	body uint64
 	id   string

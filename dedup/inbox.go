@@ -17,10 +17,10 @@ import (
 
 // Options configures an [Inbox]. The zero value is a good start.
 type Options struct {
-	// MaxBatch is the most messages in one transaction; a larger batch takes several. Zero means
-	// 100, beyond which little is gained. The limit is 500, because each message holds a lock. A
-	// message from a producer that doesn't use Onceline (see [KeyOf]) holds up to four locks,
-	// and counts once for each lock.
+	// MaxBatch is the most messages in one transaction; a larger batch takes several. Zero
+	// means 100, beyond which little is gained. The limit is 500, because each message holds a
+	// database lock. A message from a producer that doesn't use Onceline (see [KeyOf]) holds up
+	// to four locks, and so counts as up to four messages.
 	MaxBatch int
 	// SavepointEvery is the number of effects between two savepoints in a batch. If an effect
 	// fails, the effects since the last savepoint are rolled back and run again, except the failed
@@ -30,8 +30,9 @@ type Options struct {
 	// Zero adapts to failures. The inbox normally sets one savepoint per transaction. After a
 	// failure it sets one every 8 effects, until 16 transactions have had no failure.
 	SavepointEvery int
-	// Attempts limits the tries of a transaction that conflicts with another, loses its connection
-	// or gets no response to its commit. The outcome is then Unknown. Zero means 5.
+	// Attempts limits the tries of a transaction that conflicts with another, loses its
+	// connection or gets no response to its commit. If the last attempt fails too, the outcome
+	// is Unknown. Zero means 5.
 	Attempts int
 	// Backoff is the pause between those attempts. Zero means 20 ms to 1 s.
 	Backoff broker.Backoff
@@ -122,16 +123,18 @@ var (
 	errNotReady = fmt.Errorf("dedup: the store has no partition for the message's time; check that its maintenance (Maintain) runs without errors: %w", broker.ErrUnavailable)
 )
 
-// Once runs effect and commits it together with k's marker. If the marker exists, the message is a
-// [Duplicate] and effect doesn't run. Once blocks for the transaction and its retries, but doesn't
-// wait for another copy that is being applied: that is [InFlight].
+// Once runs effect and commits it together with k's marker. If the marker exists, the message
+// is a [Duplicate] and effect doesn't run. Once blocks for the transaction and its retries. If
+// another copy of the message is being applied, Once returns [InFlight] without waiting.
 //
 // The error is nil only for Applied and Duplicate. With [Failed] it wraps effect's error, a
-// [broker.PanicError], or [broker.ErrInvalid] for an invalid key. With [Unknown] the store is at
-// fault or ctx ended; see [ErrCommitUnknown]. A marker that is found after a commit without a
-// response counts as Applied: this call or a concurrent copy wrote it.
+// [broker.PanicError], or [broker.ErrInvalid] for an invalid key. With [Unknown] the store is
+// at fault or ctx ended; see [ErrCommitUnknown]. If a commit gets no response and the retry
+// finds the marker, the outcome is Applied, although a concurrent copy may have written that
+// marker.
 //
-// Effect must use only tx, and must not end or keep it.
+// effect must access the database only through tx. It must not commit or roll back tx, or use
+// it after returning.
 func (in *Inbox[T]) Once(ctx context.Context, k Key, effect func(ctx context.Context, tx T) error) (Outcome, error) {
 	return in.once(ctx, k, in.trying(ctx), effect)
 }
@@ -241,8 +244,8 @@ func (in *Inbox[T]) ClaimTx(ctx context.Context, tx T, keys ...Key) ([]Claim, er
 	return all, nil
 }
 
-// ReleaseTx deletes markers that [Inbox.ClaimTx] found Fresh in tx, so that their messages can be
-// applied later.
+// ReleaseTx deletes markers that [Inbox.ClaimTx] has inserted in tx (with the result Fresh), so
+// that their messages can be applied later.
 func (in *Inbox[T]) ReleaseTx(ctx context.Context, tx T, keys ...Key) error {
 	markers, err := in.markers(keys)
 	if err != nil || len(markers) == 0 {

@@ -19,7 +19,7 @@ import (
 // message. [KeyOf] returns the key of a received message.
 type Key struct {
 	// Consumer names the consumer that applies the effect. Two consumers of one message each
-	// apply their own effect. Empty means the inbox's name.
+	// apply their own effect. Empty means the consumer name that was given to [New].
 	Consumer string
 	// ID is the message's dedup ID, as its producer assigned it.
 	ID string
@@ -46,7 +46,8 @@ type Marker struct {
 	Timed bool // Bytes begins with a time
 }
 
-// Minute returns the time of a timed marker, to the minute.
+// Minute returns the Key.At that the marker was made from, to the minute. It is valid only if
+// m.Timed is true.
 func (m Marker) Minute() time.Time {
 	return time.Unix(int64(binary.BigEndian.Uint32(m.Bytes[:4]))*60, 0).UTC()
 }
@@ -55,8 +56,8 @@ func (m Marker) Minute() time.Time {
 // so two markers may share a number.
 func (m Marker) Lock() int64 { return int64(binary.BigEndian.Uint64(m.Bytes[8:])) }
 
-// Compare orders markers by their bytes, with untimed markers first. Stores write markers in
-// this order to avoid deadlocks.
+// Compare orders markers by their bytes, with markers that have no time first. Stores write
+// markers in this order to avoid deadlocks.
 func (m Marker) Compare(n Marker) int {
 	if m.Timed != n.Timed {
 		if n.Timed {
@@ -67,8 +68,9 @@ func (m Marker) Compare(n Marker) int {
 	return bytes.Compare(m.Bytes[:], n.Bytes[:])
 }
 
-// MinuteMarker returns the lowest timed marker of at's minute. All markers of earlier minutes
-// sort before it. Times are clamped to the years 1970 to 10135.
+// MinuteMarker returns the lowest possible marker for a key whose At is in the same minute as
+// at. All markers of earlier minutes sort before it. Times are clamped to the years 1970 to
+// 10135.
 func MinuteMarker(at time.Time) Marker {
 	m := Marker{Timed: true}
 	binary.BigEndian.PutUint32(m.Bytes[:4], uint32(min(max(floorMinute(at), 0), 1<<32-1)))

@@ -18,8 +18,8 @@ type Reservation struct {
 	// new random token.
 	Marker Marker
 	Token  [8]byte
-	// Claim is Fresh if the key is now reserved for the caller, Seen if its effect is recorded
-	// as done, and Held if another consumer holds it.
+	// Claim is the result of the reservation. It is Fresh if the key is now reserved for the
+	// caller, Seen if its effect is recorded as done, and Held if another consumer holds it.
 	Claim Claim
 	// Fence is a fencing token, set if Claim is Fresh. It is higher than the fencing token of
 	// every earlier reservation of the key. The effect's destination should refuse a token
@@ -59,8 +59,8 @@ type Reservation struct {
 type LeaseDriver interface {
 	// Reserve tries to reserve each Marker for its Token, and sets the other fields.
 	Reserve(ctx context.Context, rs []*Reservation, lease time.Duration)
-	// Extend makes the leases end at lease from now, and sets Until. It also extends an expired
-	// lease that no other holder has taken over.
+	// Extend renews each reservation for the given duration, counted from now, and sets Until.
+	// It also extends an expired lease that no other holder has taken over.
 	Extend(ctx context.Context, rs []*Reservation, lease time.Duration)
 	// Complete records the keys as done, and stores their Results. It does so if
 	// the caller still holds a key, and also if the store has lost the key's
@@ -91,13 +91,14 @@ type LeaseOptions struct {
 	// Rand returns random numbers in [0, 1) for the backoff's jitter. Nil means
 	// math/rand/v2.
 	Rand func() float64
-	// Took works like [Options].Took.
+	// Took, if not nil, gets the number of messages and the duration of each call of Once or
+	// OnceBatch, for metrics. See [Options].Took.
 	Took func(messages int, took time.Duration)
 }
 
-// Lease is for effects that can't share a transaction with a marker. It reserves a
-// message's key for a short time, and records it as done, with the effect's result,
-// after the effect.
+// Lease deduplicates effects that can't share a transaction with a marker. Before an effect
+// runs, Lease reserves the message's key for a short time. Afterwards it records the key as
+// done, with the effect's result.
 //
 // This is weaker than an [Inbox]. If a holder crashes between its effect and the record, or is
 // frozen until its lease ends, the next holder repeats the effect. For exactly once, the
@@ -130,10 +131,10 @@ func NewLease(d LeaseDriver, consumer string, o LeaseOptions) *Lease {
 	return &Lease{driver: aliasLeases{d}, consumer: consumer, o: o, attempts: attempts}
 }
 
-// Reserve tries to reserve any number of keys, and returns a reservation for each. The caller
-// holds the Fresh ones until their Until, or until it calls Complete or Release. If a key
-// occurs twice, the second is Held. Reserve blocks while it retries the store, but never waits
-// for another holder.
+// Reserve tries to reserve any number of keys, and returns a reservation for each. If a
+// reservation's Claim is Fresh, the caller holds the key until the time in Until, or until it
+// calls Complete or Release. If a key occurs twice, its second reservation is Held. Reserve
+// blocks while it retries the store, but never waits for another holder.
 func (l *Lease) Reserve(ctx context.Context, keys ...Key) []Reservation {
 	rs := make([]Reservation, len(keys))
 	asked := make([]*Reservation, 0, len(keys))
@@ -168,10 +169,11 @@ func (l *Lease) Extend(ctx context.Context, rs ...*Reservation) error {
 	return l.each(ctx, rs, time.Time{}, func(ctx context.Context, rs []*Reservation) { l.driver.Extend(ctx, rs, l.o.Lease) })
 }
 
-// Complete records the keys as done, and stores their Results up to MaxResult. Like Extend, it
-// returns the first error. If the store's response is lost, the error is [ErrCommitUnknown];
-// reserve the key again to find out. While the store is unavailable, Complete retries until the
-// leases end, because an effect that isn't recorded as done is repeated.
+// Complete records the keys as done, and stores each Result that is no longer than MaxResult.
+// Like Extend, it returns the first error. If the store's response is lost, the error is
+// [ErrCommitUnknown]; reserve the key again to find out whether it was recorded. While the
+// store is unavailable, Complete retries until the leases end, because an effect that isn't
+// recorded as done is repeated.
 func (l *Lease) Complete(ctx context.Context, rs ...*Reservation) error {
 	var until time.Time
 	for _, r := range rs {

@@ -34,8 +34,9 @@ func TakenOver(ctx context.Context) bool {
 }
 
 // Once reserves k, runs effect, and records k as done. Later duplicates get the stored result.
-// fence is [Reservation].Fence. The effect can call [TakenOver] to learn whether another holder
-// may have run it before; OnceBatch also reports that to the caller.
+// effect gets the reservation's fencing token as fence; see [Reservation].Fence. The effect can
+// call [TakenOver] to learn whether another holder may have run it before; OnceBatch also
+// reports that to the caller, in [LeaseResult].TakenOver.
 //
 // The effect's context ends if the lease is lost. That happens only if the store is unreachable
 // for a whole lease, or another holder has taken the key. An effect that outlives its lease may

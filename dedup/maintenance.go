@@ -20,7 +20,8 @@ type Expirer interface {
 
 // MaintenanceOptions configures [StartMaintenance].
 type MaintenanceOptions struct {
-	// Every is the longest pause between two runs, and also limits each Expire. Zero means an hour.
+	// Every is the longest pause between two maintenance runs. It is also the timeout of each
+	// Expire call. Zero means an hour.
 	Every time.Duration
 	// ErrorHook gets each failure, after which the next run starts within a minute. Nil logs a
 	// warning with slog.
@@ -38,8 +39,9 @@ type Maintenance struct {
 	calls map[string]Expirer // by consumer
 }
 
-// StartMaintenance calls Expire on each target now and then periodically, until
-// [Maintenance.Stop]. It is for stores that you construct yourself: [Open] does it for you.
+// StartMaintenance calls Expire on each of the given stores or Calls. It does so immediately,
+// and then periodically until [Maintenance.Stop]. It is for stores that you construct yourself:
+// [Open] does it for you.
 func StartMaintenance(o MaintenanceOptions, targets ...Expirer) *Maintenance {
 	if o.Every <= 0 {
 		o.Every = time.Hour

@@ -49,9 +49,11 @@ type OpenOptions struct {
 	// upgrades them, which needs DDL permissions only if they are out of date. SQLite always
 	// upgrades its file, and with NoMigrate refuses to create one.
 	NoMigrate bool
-	// NoVerify skips the check of the settings and of the inbox's tables and permissions.
+	// NoVerify makes Open skip [SQLStore].Verify, which checks the database's durability
+	// settings, and the inbox's tables and permissions.
 	NoVerify bool
-	// NoMaintenance leaves expiry to another process.
+	// NoMaintenance turns off the background deletion of old markers and call records. Another
+	// process must then do it.
 	NoMaintenance bool
 	// Maintenance configures the background maintenance.
 	Maintenance MaintenanceOptions
@@ -71,8 +73,8 @@ type SQLStore interface {
 	Migrate(ctx context.Context) error
 	// SchemaVersion returns the number of the last migration that was applied.
 	SchemaVersion(ctx context.Context) (int, error)
-	// Verify reports settings, tables and permissions that could repeat or lose an effect, as
-	// [ErrVerify].
+	// Verify returns an [ErrVerify] error if the database's settings, tables or permissions
+	// could cause an effect to be repeated or lost.
 	Verify(ctx context.Context) error
 }
 
@@ -92,9 +94,10 @@ type DB struct {
 	maintenance *Maintenance
 }
 
-// PartitionedUntil returns the time from which PostgreSQL has no partition for keys with a
-// [Key].At. If that time is less than a day away, the maintenance is not running. The other
-// databases have no partitions and return the zero time.
+// PartitionedUntil returns the time at which PostgreSQL's daily partitions for markers run out.
+// A marker whose [Key].At is at or after that time can't be stored yet. If that time is less
+// than a day away, the maintenance is not running. The other databases have no partitions and
+// return the zero time.
 func (db *DB) PartitionedUntil(ctx context.Context) (time.Time, error) {
 	if store, ok := db.SQLStore.(interface {
 		PartitionedUntil(context.Context) (time.Time, error)
@@ -237,6 +240,7 @@ type Migration struct {
 	Version int
 	// Name describes the step's purpose, such as "initial".
 	Name string
-	// SQL is the script. SchemaVersion reflects it once it has run, and it is safe to run twice.
+	// SQL is the script. After it has run, the store's SchemaVersion returns Version. It is
+	// safe to run twice.
 	SQL string
 }

@@ -17,8 +17,9 @@ import (
 	"github.com/onceline/onceline/internal/sleep"
 )
 
-// OutboxLanes is the number of lanes of a topic's outbox. A lane is a shard: a hash of the
-// message's key selects it. Only one relay at a time sends the messages of a lane.
+// OutboxLanes is the number of lanes of a topic's outbox. A lane is a shard of the outbox, and
+// a hash of a message's key selects its lane. Only one relay at a time sends the messages of a
+// lane.
 const OutboxLanes = 64
 
 // OutboxDriver is the interface that a store implements for [Outbox]. T is the
@@ -46,9 +47,9 @@ type OutboxDelayer interface {
 // # Order
 //
 // The messages of one key are sent in the order in which they were written, provided that their
-// transactions don't overlap. To ensure that, lock the row that the key stands for before you add
-// the message, as an update of that row does anyway. Messages with different keys or without a key
-// have no order.
+// transactions don't overlap. To ensure that, lock the business row that the key identifies,
+// such as the order, before you add the message. Updating that row locks it. Messages with
+// different keys or without a key have no order.
 //
 // # Delays
 //
@@ -74,22 +75,24 @@ type Outbox[T any] struct {
 	ctx      context.Context
 }
 
-// OutboxOptions configures how an [Outbox] notifies relays of new messages. With the zero value
-// they find them by polling.
+// OutboxOptions configures how an [Outbox] notifies relays of new messages. With the zero
+// value, relays find new messages only by polling.
 type OutboxOptions struct {
-	// Wake is called by Notify and must not block. Use [Relay.Wake] of a relay in this process.
+	// Wake, if not nil, is called by [Outbox.Notify] and must not block. Set it to the
+	// [Relay.Wake] method of a relay in this process.
 	Wake func()
 	// Others makes Notify also reach relays in other processes. Only PostgreSQL supports that.
 	Others bool
 	// Pause is the least time between two notifications to other processes. Zero means 5 ms.
 	Pause time.Duration
-	// ErrorHook gets the errors of those notifications, which only delay messages until the next
-	// poll. Nil drops them.
+	// ErrorHook gets the errors of notifications to other processes. A failed notification only
+	// delays messages until the relay's next poll. Nil ignores the errors.
 	ErrorHook func(error)
 }
 
-// NewOutbox returns the outbox of a topic, named as on the relay's broker. It panics without a
-// driver or a topic. With Others, call Close when you are done.
+// NewOutbox returns the outbox of a topic. Use the name that the topic has on the broker.
+// NewOutbox panics without a driver or a topic. If o.Others is set, call Close when you are
+// done.
 func NewOutbox[T any](d OutboxDriver[T], topic string, o OutboxOptions) *Outbox[T] {
 	if d == nil || topic == "" {
 		panic("dedup: NewOutbox without a driver or a topic")
@@ -281,7 +284,7 @@ func randomID() string {
 // OutboxRow is a message as stores keep it.
 type OutboxRow struct {
 	Seq  int64 // the store's own number, which grows with each row
-	Lane int   // from 0 to OutboxLanes-1
+	Lane int   // the row's shard of the outbox, from 0 to OutboxLanes-1
 	// Hash is a hash of the ordering key, or 0 for a row without a key. Rows with the same
 	// non-zero Hash are sent in order.
 	Hash int64

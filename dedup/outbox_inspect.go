@@ -36,8 +36,8 @@ type RowStatus string
 const (
 	RowWaiting RowStatus = "waiting" // to be sent or retried
 	RowDelayed RowStatus = "delayed" // its NotBefore is in the future
-	RowHeld    RowStatus = "held"    // see [OutboxHeld]
-	RowParked  RowStatus = "parked"  // see [OutboxParked]
+	RowHeld    RowStatus = "held"    // not resent, because that could store a duplicate; see [OutboxHeld]
+	RowParked  RowStatus = "parked"  // refused permanently by the broker; see [OutboxParked]
 )
 
 // OutboxEntry describes a row of an outbox, without the message's headers and body.

@@ -9,10 +9,10 @@ import (
 // OutboxStore is the part of a store that a [Relay] and an operator use. All methods are safe for
 // concurrent use.
 type OutboxStore interface {
-	// VerifyOutbox reports anything in the store that could lose or reorder messages, as
-	// [ErrVerify].
+	// VerifyOutbox returns an [ErrVerify] error if the store's setup could lose or reorder
+	// messages.
 	VerifyOutbox(ctx context.Context) error
-	// RelayOutbox runs one turn of a relay:
+	// RelayOutbox runs one turn of a relay, in which one batch of rows is sent:
 	//   - It locks up to turn.Lanes of the topic's lanes (see [OutboxLanes]) that no other relay
 	//     holds. No other relay gets these lanes for turn.Bound.
 	//   - It passes the due rows of those lanes to send, in order.
@@ -31,12 +31,14 @@ type OutboxStore interface {
 	OutboxBacklog(ctx context.Context, topic string) (OutboxBacklog, error)
 	// NotifyOutbox wakes relays in other processes, where the store can.
 	NotifyOutbox(ctx context.Context, topic string) error
-	// StoppedOutbox lists up to limit held or parked rows of a topic whose Seq is greater than
+	// StoppedOutbox lists up to limit rows of a topic that wait for an operator (see
+	// [StoppedRow]). For paging, it includes only rows whose Seq is greater than the argument
 	// after.
 	StoppedOutbox(ctx context.Context, topic string, after int64, limit int) ([]StoppedRow, error)
-	// ReleaseOutbox lets held or parked rows be sent again with their IDs, as if they had never
-	// been tried, and returns how many it released. Consumers may get a second copy of a held
-	// message.
+	// ReleaseOutbox makes relays send the given held or parked rows again, and returns how many
+	// rows it released. The messages keep their IDs, and are treated as if they had never been
+	// tried. The broker may already have stored a held message, so consumers may get a second
+	// copy.
 	ReleaseOutbox(ctx context.Context, topic string, seqs ...int64) (int, error)
 	// DropOutbox deletes held or parked rows and returns how many. The later messages of their
 	// keys are then sent.
@@ -47,20 +49,22 @@ type OutboxStore interface {
 // from the outbox, publishes them and records the results.
 type OutboxTurn struct {
 	Topic string
-	First int // the lane to begin the search with
-	Lanes int // the most lanes to take
+	First int // the first lane to try to lock; see [OutboxLanes]
+	Lanes int // the most lanes to lock
 	Rows  int // the most rows to take
 	Bytes int // the limit on the total size of the bodies; one row is always allowed
-	// Bound is how long the send function of RelayOutbox may take.
+	// Bound is the longest time that the send function of RelayOutbox may take.
 	Bound time.Duration
 	// Guard requires the store to record the time of a row's first attempt before the row is
 	// sent. The relay then knows [OutboxRow].Age even after a crash, and can avoid resending
 	// after the broker's dedup window.
 	Guard bool
-	// Pass sends the later rows of a key even if an earlier one is held or parked.
+	// Pass lets the later rows of a key be sent even if an earlier row waits for an operator
+	// (see [StoppedRow]).
 	Pass bool
-	// Owner, if not 0, is the [RelayRow].Term of a transactional relay. Lanes that an owner
-	// with an earlier term has taken count as free, because that owner is fenced.
+	// Owner, if not 0, is the [RelayRow].Term of a transactional relay. Lanes that a relay with
+	// an earlier term has locked count as free, because the broker no longer accepts that
+	// relay's transactions.
 	Owner int64
 }
 
@@ -90,7 +94,8 @@ const (
 	// OutboxHeld means that the broker may have stored the message, but no longer remembers its
 	// ID. A retry could store a duplicate, so the row waits for an operator.
 	OutboxHeld
-	// OutboxParked means that the broker refuses the message permanently.
+	// OutboxParked means that the broker refuses the message permanently, for example as too
+	// large. The row stays in the outbox and waits for an operator.
 	OutboxParked
 )
 
@@ -102,8 +107,10 @@ func (s OutboxState) String() string {
 	return fmt.Sprintf("OutboxState(%d)", uint8(s))
 }
 
-// StoppedRow is a held or parked message. Relays don't send it until an operator
-// releases it, and an operator may also drop it.
+// StoppedRow is a message that relays have stopped sending. It is either held, because a retry
+// could store a duplicate ([OutboxHeld]), or parked, because the broker refuses it
+// ([OutboxParked]). It stays in the outbox until an operator releases it to be sent again, or
+// drops it.
 type StoppedRow struct {
 	Seq      int64
 	ID, Key  string
@@ -143,18 +150,17 @@ type RelayRecords interface {
 	// TakeRelay makes the caller the owner of a topic's relay. The returned row has the new
 	// Term, which is one higher than the last, and the previous owner's record.
 	//
-	// The argument was is the caller's previous term, or 0 for an unconditional takeover.
-	// If it is neither 0 nor the latest term, another relay has taken over, so nothing
-	// changes and ok is false.
+	// The last argument is the term that the caller had before, or 0 for an unconditional
+	// takeover. If it is neither 0 nor the latest term, another relay has taken over, so
+	// nothing changes and ok is false.
 	TakeRelay(ctx context.Context, topic string, was int64) (row RelayRow, ok bool, err error)
 	// PrepareRelay records a prepared transaction, and replaces the previous record. If term is
 	// no longer the latest, nothing changes and ok is false.
 	PrepareRelay(ctx context.Context, topic string, term int64, token []byte, seqs []int64) (ok bool, err error)
 	// SettleRelay deletes the record of the prepared broker transaction, and updates that
-	// transaction's outbox rows according to fate. It does both in one database
-	// transaction. OutboxSent deletes the rows, OutboxHeld holds them, and OutboxLeft
-	// leaves them to be sent. If term is no longer the latest, nothing changes and ok is
-	// false.
+	// transaction's outbox rows according to fate. It does both in one database transaction.
+	// OutboxSent deletes the rows, OutboxHeld makes them wait for an operator, and OutboxLeft
+	// leaves them to be sent. If term is no longer the latest, nothing changes and ok is false.
 	SettleRelay(ctx context.Context, topic string, term int64, fate OutboxFate) (ok bool, err error)
 }
 

@@ -61,9 +61,10 @@ var (
 	// ErrOutsideWindow comes with [OutsideWindow]. It is also
 	// [broker.ErrWindowExceeded].
 	ErrOutsideWindow = fmt.Errorf("dedup: the message's time is outside the period for which markers are kept: %w", broker.ErrWindowExceeded)
-	// ErrCommitUnknown means that a commit got no response. Either the marker and the effect were
-	// both committed, or neither was. Applying the message again shows which (PG-F-17), so the
-	// message is retried and never dead-lettered. The error is also [broker.ErrUnknownOutcome].
+	// ErrCommitUnknown means that a commit got no response. Either the marker and the effect
+	// were both committed, or neither was. A retry finds out which is the case (PG-F-17), so
+	// the message is retried and never dead-lettered. The error is also
+	// [broker.ErrUnknownOutcome].
 	ErrCommitUnknown = fmt.Errorf("dedup: the commit got no response: %w", broker.ErrUnknownOutcome)
 	// ErrLost means that the store or the connection to it was lost before anything was
 	// committed. It is also [broker.ErrUnavailable].
@@ -97,8 +98,9 @@ type Stats struct {
 	// Fenced counts the transactions of a Position that were refused because another owner had
 	// moved it.
 	Fenced uint64
-	// Stuck counts messages that another consumer had started before it crashed or froze without
-	// recording the result. These are leases that were taken over, and calls past their deadline.
+	// Stuck counts messages that another consumer had started, but left without a recorded
+	// result because it crashed or froze. For a Lease, these are the reservations that were
+	// taken over. For Calls, they are the attempts that were past [Call].Due.
 	Stuck uint64
 	// LeaseLost counts leases that were lost while their effect ran, or before it was
 	// recorded.

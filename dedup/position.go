@@ -17,8 +17,8 @@ const Start int64 = -1
 type Partition struct {
 	Topic string
 	// Epoch distinguishes the topic from an earlier topic with the same name, whose offsets
-	// began at the same number. Use the topic's ID or creation time. It may be empty if topics
-	// are never recreated.
+	// began at the same number. Set it to the topic's ID or creation time. It may be empty if
+	// topics are never recreated.
 	Epoch string
 	// Name is the partition's name, as in [broker.Position].Partition.
 	Name string
@@ -73,8 +73,8 @@ func (p *Position[T]) Driver() PositionDriver[T] { return p.driver }
 // Consumer returns the name that was given to [NewPosition].
 func (p *Position[T]) Consumer() string { return p.consumer }
 
-// Stats returns the counts of AppliedFrom, Apply and AdvanceTx so far. The messages after a
-// failed or fenced one aren't counted.
+// Stats returns the counts of AppliedFrom, Apply and AdvanceTx so far. If a message fails or
+// gets [ErrFenced], the later messages of that call aren't counted.
 func (p *Position[T]) Stats() Stats { return p.in.stats.snapshot() }
 
 // Load returns the offset of the last applied message of a partition, or [Start] if there is
@@ -102,8 +102,8 @@ func (p *Position[T]) Load(ctx context.Context, at Partition) (int64, error) {
 // stored position, regardless of the broker's own offsets. ctx bounds the loads.
 //
 // If a partition has no stored position, the broker chooses the start. If the position can't be
-// loaded, the callback failed gets the error, and the broker chooses the start too. ErrFenced
-// still keeps messages from being applied twice.
+// loaded, the error is passed to the function in the last argument, and the broker chooses the
+// start too. ErrFenced still keeps messages from being applied twice.
 func (p *Position[T]) StartFrom(ctx context.Context, topic, epoch string, failed func(partition string, err error)) func(partition string) (broker.Position, bool) {
 	return func(partition string) (broker.Position, bool) {
 		offset, err := p.Load(ctx, Partition{topic, epoch, partition})
@@ -115,10 +115,10 @@ func (p *Position[T]) StartFrom(ctx context.Context, topic, epoch string, failed
 	}
 }
 
-// AdvanceTx moves the position from prev to last, in a transaction that the caller owns. prev
-// is the last applied offset that the caller knows of. Apply the effects of the messages after
-// prev, up to last, in the same transaction. If prev isn't the stored offset, the error is
-// [ErrFenced], and the caller must roll back.
+// AdvanceTx moves the stored position from the offset prev to the offset last, in a transaction
+// that the caller owns. prev must be the offset that the caller believes is stored. In the same
+// transaction, apply the effects of the messages whose offsets are above prev and at most last.
+// If prev isn't the stored offset, the error is [ErrFenced], and the caller must roll back.
 func (p *Position[T]) AdvanceTx(ctx context.Context, tx T, at Partition, prev, last int64) error {
 	err := p.move(ctx, tx, at, prev, last)
 	if errors.Is(err, ErrFenced) {
@@ -147,7 +147,7 @@ func (p *Position[T]) move(ctx context.Context, tx T, at Partition, prev, last i
 // If an effect fails, the earlier effects are committed, and the error is the effect's. After
 // ErrFenced, the last transaction was rolled back; call Load and seek to its result. After
 // [ErrCommitUnknown], [ErrLost] or ctx's error, the returned position may be out of date; call
-// Load to find out.
+// Load to get the stored one.
 func AppliedFrom[T, M any](ctx context.Context, p *Position[T], at Partition, prev int64, msgs []M, offset func(M) int64, effect func(ctx context.Context, tx T, m M) error) (int64, error) {
 	offsets := make([]int64, len(msgs))
 	for i, m := range msgs {
@@ -188,8 +188,8 @@ func countApplied(offsets []int64, prev int64) (int, error) {
 }
 
 // Apply is the core of [AppliedFrom], for stores that have a faster way to apply many effects.
-// The offsets must rise and be above prev. effects must hold back all messages after a failed
-// one, as with [OneLane].
+// The offsets must rise and be above prev. If a message fails, effects must not apply any later
+// message. To ensure that, pass [OneLane] as the lanes of [EachSaved] or [HoldBack].
 func (p *Position[T]) Apply(ctx context.Context, at Partition, prev int64, offsets []int64, effects Effects[T]) (int64, error) {
 	if skip, err := countApplied(offsets, prev); err != nil || skip > 0 || prev < Start {
 		return prev, errors.Join(err, broker.Errorf(broker.ErrInvalid, nil, "dedup: %d offsets are at or below the position %d; pass only later offsets", skip, prev))

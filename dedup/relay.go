@@ -14,18 +14,20 @@ import (
 	"github.com/onceline/onceline/internal/sleep"
 )
 
-// RelayOptions configures a [Relay]. The zero value is a good start. In one turn, a relay takes
-// some rows, publishes them and records the results.
+// RelayOptions configures a [Relay]. The zero value is a good start.
+//
+// A relay works in turns. In one turn, it reads a batch of messages from the outbox, publishes
+// them and records the results.
 type RelayOptions struct {
-	// Workers is the number of concurrent turns, so one worker reads while another publishes.
-	// Each uses one database connection. Zero means 2.
+	// Workers is how many batches the relay works on at once, so that one worker can read the
+	// outbox while another publishes. Each worker uses one database connection. Zero means 2.
 	Workers int
-	// Batch is how many messages a turn takes at most.
+	// Batch is the most messages that a worker reads from the outbox at once.
 	//
 	// Zero adapts the limit. It starts at 100, and grows to 2,000 while there is a backlog and the
 	// broker keeps up.
 	Batch int
-	// Bytes limits the total size of a turn's bodies. Zero means 4 MiB.
+	// Bytes limits the total size of the message bodies in one batch. Zero means 4 MiB.
 	Bytes int
 	// Poll is how often an idle relay looks for messages, delayed ones included.
 	//
@@ -34,8 +36,9 @@ type RelayOptions struct {
 	Poll time.Duration
 	// PublishTimeout bounds one Publish. Zero means 10 s.
 	PublishTimeout time.Duration
-	// StopTimeout is how long a turn may continue after Run's context has ended. It is then
-	// canceled, and its messages may be sent again. Zero means PublishTimeout + 5 s.
+	// StopTimeout is how long the relay may keep publishing its current batches after Run's
+	// context has ended. The batches are then canceled, and their messages may be sent again
+	// later. Zero means PublishTimeout + 5 s.
 	StopTimeout time.Duration
 	// Window is how long the broker remembers a dedup ID. Zero means the window in the publisher's
 	// Limits. If that is zero too, a message that got no response is resent no matter how much
@@ -44,24 +47,27 @@ type RelayOptions struct {
 	// Margin is how long before the end of the window the relay stops resending a message. Zero
 	// means a tenth of the window, and at most 10 s.
 	Margin time.Duration
-	// ResendAfterWindow makes the relay keep resending a message with an unknown outcome after the
-	// window has ended. By default such a message is held for an operator. The broker may then
-	// store it twice, so set this only if all consumers of the topic have an [Inbox]. Messages
-	// that are already held stay held. A [broker.Retry] around the publisher still enforces its
-	// own window.
+	// ResendAfterWindow makes the relay keep resending a message with an unknown outcome after
+	// the broker's dedup window has ended. The broker may then store the message twice, so set
+	// this only if all consumers of the topic have an [Inbox]. By default such a message is
+	// held: it stays in the outbox until an operator releases or drops it.
+	//
+	// Messages that are already held stay held. A [broker.Retry] around the publisher still
+	// enforces its own window.
 	ResendAfterWindow bool
 	// Backoff is the pause before a retry of a message, or of an unavailable broker or store. Zero
 	// means 100 ms to 30 s.
 	Backoff broker.Backoff
-	// Pass sends the later messages of a key even if an earlier one is held or parked. Otherwise
-	// they wait until the earlier message is released or dropped.
+	// Pass lets the later messages of a key overtake a message that the relay has stopped
+	// sending (see [OutboxHeld] and [OutboxParked]). By default they wait until an operator
+	// decides about that message, with ReleaseOutbox or DropOutbox of [OutboxStore].
 	Pass bool
 	// Listen, if not nil, subscribes to the store's notifications of new messages. Run calls
 	// it in a separate goroutine, and it blocks until its context ends. It calls wake for each
 	// notification, and failed for each error. See [DB].Listener.
 	Listen func(ctx context.Context, wake func(), failed func(error))
-	// ErrorHook gets the store's errors, and for each turn the first broker error of each kind. It
-	// may be called concurrently. Nil logs a warning with slog.
+	// ErrorHook gets the store's errors, and the first broker error of each kind in each batch.
+	// It may be called concurrently. Nil logs a warning with slog.
 	ErrorHook func(error)
 	// Rand returns random numbers in [0, 1) for the backoff's jitter. Nil means
 	// math/rand/v2.
@@ -75,9 +81,10 @@ type RelayOptions struct {
 type RelayPublish struct {
 	Messages int
 	Took     time.Duration
-	// Retried is how many of the messages were tried before. RetryAge is the time since the broker
-	// may first have stored the oldest of them. If RetryAge exceeds the window, the broker no
-	// longer detects a copy. On a broker without a window, it counts from Message.Time.
+	// Retried is how many of the messages were tried before. RetryAge is the time since the
+	// broker may first have stored the oldest of them. If RetryAge exceeds the window, the
+	// broker no longer detects a copy. On a broker without a window, RetryAge counts from
+	// Message.Time.
 	Retried  int
 	RetryAge time.Duration
 }
@@ -118,22 +125,25 @@ func (o RelayOptions) withDefaults(p broker.Publisher) RelayOptions {
 // Duplicate or Accepted. Several relays, in any processes, may share an outbox; each locks
 // different shards of it (see [OutboxLanes]).
 //
-// A message without a response, or one whose relay was killed, is sent again with the same ID. The
-// broker drops the copy while it remembers the ID. Shortly before that window ends, the relay
-// stops resending and holds the message for an operator, with [broker.ErrWindowExceeded] as the
-// reason. [OutboxStore] lists, releases and drops such messages, and
-// [RelayOptions].ResendAfterWindow avoids them. A message that was never tried is sent however old
-// it is. On a broker without a window, consumers need an [Inbox].
+// A message without a response, or one whose relay was killed, is sent again with the same ID.
+// The broker drops the copy while it remembers the ID. Shortly before that dedup window ends,
+// the relay stops resending and holds the message: it stays in the outbox, with
+// [broker.ErrWindowExceeded] as the reason, until an operator decides. [OutboxStore] lists,
+// releases and drops held messages. With [RelayOptions].ResendAfterWindow the relay keeps
+// resending instead. A message that was never tried is sent however old it is. On a broker
+// without a window, consumers need an [Inbox].
 //
 // A message that the broker refuses permanently, for example as too large, is parked: it stays in
 // the outbox and is not retried. The messages of other keys are still sent. If the refusal isn't
 // the message's fault (a missing topic or permission), the relay waits and retries.
 //
-// A Publish has at most one message of each key, not counting delayed ones, so that none overtakes
-// one that fails. A batch with few keys therefore takes many round trips.
+// Each Publish call has at most one message of each key, not counting delayed messages. That
+// keeps a message from overtaking an earlier one that fails. A batch with few keys therefore
+// takes many round trips.
 //
-// Don't wrap the publisher in a [broker.Batcher]. A [broker.Retry] around it needs EventTime,
-// because Message.Time is when the message was written.
+// Don't wrap the publisher in a [broker.Batcher]. If you wrap it in [broker.Retry], set
+// [broker.RetryPolicy].EventTime, because Message.Time is when the message was added to the
+// outbox, not when it was first sent.
 type Relay struct {
 	store OutboxStore
 	topic string
@@ -183,8 +193,9 @@ func (r *Relay) Wake() {
 	}
 }
 
-// Run sends messages until ctx ends, lets running turns finish within StopTimeout, and returns nil.
-// It returns earlier only for a permanent error: [ErrVerify], or a closed publisher.
+// Run sends messages until ctx ends, lets the batches in progress finish within StopTimeout,
+// and returns nil. It returns earlier only for a permanent error: [ErrVerify], or a closed
+// publisher.
 func (r *Relay) Run(ctx context.Context) error {
 	run, stop := context.WithCancel(ctx)
 	defer stop()
@@ -289,9 +300,10 @@ func (r *Relay) runWorker(ctx, hard context.Context, first int, idle *prober) er
 			}
 			continue
 		case r.woken.Load() != woken:
-			// Wake was called during this turn, so start another turn. The new message may have
-			// been committed after this turn read its rows. The worker that was woken may have
-			// missed it too, because this turn had locked its lane.
+			// Wake was called while this worker was busy, so read the outbox again at once. The
+			// new message may have been committed after this worker read its batch. The worker
+			// that Wake woke may have missed the message too, because this worker had locked
+			// its part of the outbox (see [OutboxLanes]).
 			continue
 		case t.soon > 0:
 			wait = min(wait, t.soon)
@@ -305,9 +317,10 @@ func (r *Relay) runWorker(ctx, hard context.Context, first int, idle *prober) er
 	return nil
 }
 
-// Drain sends messages until none is ready to be sent, and returns how many it sent. Messages
-// that are delayed, held, parked or locked by another relay remain. It ends at the store's
-// first failure, or after a turn in which the broker accepted nothing.
+// Drain sends messages until none is ready to be sent, and returns how many it sent. It leaves
+// the messages that are delayed, that wait for an operator ([StoppedRow]), or that another
+// relay has locked. It also returns at the store's first failure, or after a batch of which the
+// broker accepted nothing.
 func (r *Relay) Drain(ctx context.Context) (int, error) {
 	if err := r.verify(ctx); err != nil {
 		return 0, err
@@ -336,8 +349,8 @@ type RelayStats struct {
 	Stored, Duplicate, Accepted uint64 // confirmed messages, by the broker's verdict
 	Unknown                     uint64 // attempts without a response
 	Refused                     uint64 // attempts that were refused and will be retried
-	Held, Parked                uint64
-	Publishes                   uint64
+	Held, Parked                uint64 // messages left for an operator; see [StoppedRow]
+	Publishes                   uint64 // Publish calls
 	Errors                      uint64 // errors passed to ErrorHook
 }
 

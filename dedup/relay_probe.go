@@ -8,8 +8,8 @@ import (
 	"github.com/onceline/onceline/internal/sleep"
 )
 
-// OutboxProber is an [OutboxStore] that can detect new messages much more cheaply than a relay's
-// turn does. The PostgreSQL stores implement it. See [RelayOptions].Poll.
+// OutboxProber is an [OutboxStore] that can detect new messages much more cheaply than by
+// reading the outbox's rows. The PostgreSQL stores implement it. See [RelayOptions].Poll.
 type OutboxProber interface {
 	// ProbeOutbox returns a number that usually changes when messages are committed to the topic,
 	// or zero if it finds none. A missed change only delays them until the next poll. The error

@@ -14,15 +14,17 @@ import (
 // The broker must have transactions that can be prepared, are fenced, and are hidden until they
 // commit, as Kafka does. Receivers must read only committed messages, as Onceline's do.
 //
-// A turn publishes its rows in one transaction and prepares it. It records the transaction and its
-// rows in the store, commits, and then deletes the rows and the record.
+// The relay works in turns. In each turn, it publishes a batch of outbox rows in one broker
+// transaction, and prepares that transaction. It records the transaction and its rows in the
+// store, and commits the transaction. It then deletes the rows and the record.
 //
-// If the process is killed in between, the next relay tries to commit the recorded transaction. If
-// it is or was committed, the rows are deleted. If the broker has aborted it after its timeout,
-// they are sent again. An open transaction without a record is aborted. So no message is repeated
-// or lost, however long the relay was down, provided that the broker or the topic still has the
-// last transaction's outcome. If the topic was deleted meanwhile, the messages are held for an
-// operator.
+// If the process is killed in between, the next relay tries to commit the recorded transaction.
+// If that succeeds, or the transaction was already committed, the rows are deleted. If the
+// broker has aborted the transaction after its timeout, the rows are sent again. An open
+// transaction without a record is aborted. So no message is repeated or lost, however long the
+// relay was down, provided that the outcome of the last transaction can still be learned from
+// the broker or read from the topic. If the topic was deleted meanwhile, the messages are held
+// for an operator.
 //
 // # One relay at a time
 //

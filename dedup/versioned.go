@@ -107,8 +107,8 @@ func NewVersioned(d Dialect, t VersionedTable) (*Versioned, error) {
 	return &Versioned{query, len(t.Key), len(t.Columns)}, nil
 }
 
-// Query returns the statement. Its parameters are the key, the version and the other
-// columns, in the order in which the [VersionedTable] lists them.
+// Query returns the SQL statement that Write runs. Its parameters are the key, the version and
+// the other columns, in the order in which the [VersionedTable] lists them.
 func (v *Versioned) Query() string { return v.query }
 
 // Exec runs a statement and returns the number of changed rows. [ExecSQL] provides one for

@@ -55,8 +55,9 @@ func (s Sizing) String() string {
 	return fmt.Sprintf("%d markers, %.1f GB, %d a day", s.Markers, float64(s.Bytes)/1e9, s.PerDay)
 }
 
-// Size estimates the markers that a store holds at rate messages a second. It returns the zero
-// Sizing if the rate or the window isn't positive and finite.
+// Size estimates how many markers a store holds, and how much space they take. rate is in
+// messages per second, and window is how long markers are kept. It returns the zero Sizing if
+// the rate or the window isn't positive and finite.
 func Size(rate float64, window time.Duration, f Footprint) Sizing {
 	if !(rate > 0) || math.IsInf(rate, 0) || window <= 0 {
 		return Sizing{}
@@ -81,9 +82,10 @@ type served struct {
 	more   Horizon
 }
 
-// Serves names the entity whose messages are handled. [Handler], [LeaseHandler], [CallHandler] and
-// [HandleBatch] then warn through [WarnHook] if the store's window is unknown or shorter than
-// [HorizonOf](e, more). HandleBatch warns once for each inbox.
+// Serves makes a handler check that its store keeps markers for long enough. e is the entity
+// that the handler consumes. If the store's window is unknown or shorter than [HorizonOf](e,
+// more), the handler warns through [WarnHook]. The option applies to [Handler], [LeaseHandler],
+// [CallHandler] and [HandleBatch]. HandleBatch warns once for each inbox.
 //
 // To get an error instead of a warning, set the store's Options.Horizon.
 func Serves(e broker.Entity, more Horizon) HandlerOption {
@@ -99,11 +101,12 @@ func (s *served) check(window time.Duration, warn func(string)) {
 	}
 }
 
-// HorizonOf derives a horizon from an entity's settings. more has the values that only
-// operators know. Each field of the result is the longer of the value in more and the following
-// value:
+// HorizonOf derives a horizon from an entity's settings. Use the argument more for the delays
+// that those settings don't show. Each field of the result is the longer of that field in more
+// and the following value:
 //   - ProducerRetry is the entity's dedup Window. [broker.Retry] and [Relay] resend a message
-//     until that window ends, and only a copy at its end gets past the broker.
+//     until that window ends, and the broker stores a duplicate only if a resend arrives at the
+//     end of the window.
 //   - Redelivery is Lease times MaxDeliveries, as if a consumer hung on every delivery. Without
 //     MaxDeliveries, the broker redelivers for as long as it retains a message, so set that
 //     time in more.

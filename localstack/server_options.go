@@ -36,8 +36,8 @@ func (o FrontOption) unwrap() servers.FrontOption {
 	return *c.option
 }
 
-// KafkaServerOption is an option of [StartKafkaServer]: a [ServerOption], a
-// [KafkaOption], or the result of a function that returns a KafkaServerOption.
+// KafkaServerOption is an option of [StartKafkaServer]: a [ServerOption], a [KafkaOption], or
+// the result of [KafkaRelease], [KafkaTransactionVersion] or [KafkaJVM].
 type KafkaServerOption interface {
 	kafkaServer() servers.KafkaServerOption
 }
@@ -48,8 +48,9 @@ func (o kafkaServerOption) kafkaServer() servers.KafkaServerOption { return o.op
 func (o ServerOption) kafkaServer() servers.KafkaServerOption      { return o.unwrap() }
 func (o KafkaOption) kafkaServer() servers.KafkaServerOption       { return servers.KafkaOption(o.unwrap()) }
 
-// RabbitMQServerOption is an option of [StartRabbitMQServer]: a [ServerOption], or the
-// result of a function that returns a RabbitMQServerOption.
+// RabbitMQServerOption is an option of [StartRabbitMQServer]: a [ServerOption], or the result
+// of [RabbitMQRelease], [RabbitMQNodes], [RabbitMQConfig], [RabbitMQChannelTick] or
+// [RabbitMQPlugins].
 type RabbitMQServerOption interface {
 	rabbitServer() servers.RabbitMQServerOption
 }

@@ -60,8 +60,8 @@ func (r *run[T]) recoverSink(ctx context.Context) (Snapshot, error) {
 }
 
 // takeOwnership makes this process the pipeline's owner. On a restart it only checks that this
-// process is still the owner. It returns the last checkpoint, or nil, and the stored note of
-// the previous [Sink.Open].
+// process is still the owner. last is the last checkpoint, or nil. note is the data that the
+// previous call of [Sink.Open] returned, which the next call needs to fence earlier processes.
 func (r *run[T]) takeOwnership(ctx context.Context) (last *dedup.CheckpointRow, note []byte, err error) {
 	var p dedup.PipelineRow
 	var ignored bool

@@ -43,7 +43,8 @@ func (p *Pipeline[T]) Resolve(ctx context.Context) error {
 // Status describes a pipeline as recorded in its store.
 type Status struct {
 	Name string
-	// Term counts the processes that have run it.
+	// Term is the number of processes that have owned the pipeline so far. It increases with
+	// each takeover.
 	Term int64
 	// Checkpoint is the number of the last checkpoint, or 0 if there is none. Taken is when
 	// it was recorded. State is the state of its output, and Note explains a loss.

@@ -78,7 +78,8 @@ func Outbox[T any](d dedup.OutboxDriver[T], o dedup.OutboxOptions) Sink[T] {
 	}
 }
 
-// inStore is a sink that buffers a checkpoint's output and writes it in Record.
+// inStore is a sink that writes to the database that stores the checkpoints. It buffers the
+// output, and its Record method writes that output in the checkpoint's transaction.
 type inStore[T any] struct {
 	kind      string
 	apply     func(ctx context.Context, tx T, msgs []Output) error

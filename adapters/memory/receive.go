@@ -181,8 +181,8 @@ func (r *receiver) applyFault(ctx context.Context, i *Injection) (arrived bool, 
 		wait := i.fault.Delay
 		switch i.fault.Kind {
 		case LoseRequest:
-			// A client limits a pull to a quarter of the lease and then sends
-			// the next.
+			// Imitate a real broker's client, which waits a quarter of the lease for the
+			// response to a pull, and then sends a new pull.
 			wait = r.pullTime()
 		case Cut:
 			r.c.cutNow()

@@ -49,9 +49,9 @@ func (w *sockets) forbidResend(entity string, cancel func()) (stop func()) {
 	}
 }
 
-// cancelResends checks whether an outgoing frame attaches a sender. If so, it cancels the
-// guarded transfers to that entity during which a link has failed, because the SDK may be
-// about to resend them.
+// cancelResends checks whether an outgoing frame attaches a sender. If so, the SDK may be about
+// to resend messages to that sender's entity. cancelResends then cancels each transfer to the
+// entity that forbidResend watches, provided that a link has failed since the transfer began.
 func (w *sockets) cancelResends(frame []byte) {
 	if len(frame) < frameHead || frame[frameHead-1] != codeAttach {
 		return

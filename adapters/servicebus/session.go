@@ -105,7 +105,9 @@ func (r *receiver) unpark(ctx context.Context, max int, out *driver.Batch) bool 
 	return false
 }
 
-// releaseParked releases the parked sessions that are finished or lost.
+// releaseParked releases each session in r.parked whose deliveries are all settled, or whose
+// lock or link is lost. A parked session has no new messages, and stays locked only so that its
+// deliveries can be settled.
 func (r *receiver) releaseParked() {
 	r.parked = slices.DeleteFunc(r.parked, func(b *receiveLink) bool {
 		if b.held.Load() <= 0 || !b.lockEnd().After(r.c.Now()) {

@@ -87,9 +87,9 @@ func Merge(tables ...map[Claim]Entry) map[Claim]Entry {
 	return Derive(entries)
 }
 
-// With returns the boundary of another configuration of the same broker. The argument of
-// describes that configuration, and replaces b.Of. entries override b's entries for the same
-// claims.
+// With returns the boundary of another configuration of the same broker. The first argument
+// describes that configuration, and becomes the result's Of field. The result has b's entries,
+// except for the claims that entries overrides.
 func (b Boundary) With(of string, entries map[Claim]Entry) Boundary {
 	all := map[Claim]Entry{}
 	maps.Copy(all, b.Entries)

@@ -50,11 +50,11 @@ func (m *Monitor) ReportContact() {
 	}
 }
 
-// ReportError records a failure that the adapter retries by itself and no call
-// returns: a lost connection, a failed attempt to reconnect, a poll that timed out.
-// The application gets err through broker.WatchErrors or the log, and the handle is
-// unhealthy until the next contact. An error of a connection applies to all its
-// publishers and receivers. A nil err is ignored.
+// ReportError records a failure that the adapter retries by itself and no call returns: a lost
+// connection, a failed attempt to reconnect, a poll that timed out. The application gets err
+// through broker.WatchErrors or the log. The connection, publisher or receiver that embeds m
+// counts as unhealthy until the broker next responds to it. An error of a connection applies to
+// all its publishers and receivers. A nil err is ignored.
 func (m *Monitor) ReportError(err error) {
 	if err != nil {
 		m.fail(err, 0)
@@ -62,8 +62,8 @@ func (m *Monitor) ReportError(err error) {
 	}
 }
 
-// ReportWarning passes err to the application as ReportError does, but leaves the
-// handle's health as it is. It is for trouble with one message.
+// ReportWarning passes err to the application as ReportError does, but doesn't change the
+// health that m records. It is for trouble with one message.
 func (m *Monitor) ReportWarning(err error) {
 	if err == nil || m.suppresses(err) {
 		return

@@ -59,9 +59,9 @@ type Anomaly struct {
 	Kind Kind   `json:"kind"`
 	ID   string `json:"id"`
 	Copy string `json:"copy,omitempty"`
-	// Events are the indexes of the events that show it.
+	// Events lists the events that show the anomaly, by their index in the history.
 	Events []int `json:"events"`
-	// Text describes those events.
+	// Text describes, for people, the events that show the anomaly.
 	Text string `json:"text"`
 }
 

@@ -47,8 +47,8 @@ const coverageTerms = "Exactly-once ends at the last stop that a message reaches
 	"Read-process-write acks a message and publishes its results to the same broker. " +
 	"Windows are the brokers' defaults."
 
-// marked returns the statement's text with its risk's symbol, and its verdict's symbol
-// unless that is Equal.
+// marked formats s for a table cell: the symbol of s.Risk, then s.Text, then the symbol of
+// s.Verdict. It omits the last symbol if the verdict is empty or Equal.
 func (s Statement) marked() string {
 	return strings.TrimSpace(s.Risk.Symbol() + " " + oneLine(s.Text) + " " + s.differs())
 }

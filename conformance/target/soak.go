@@ -102,7 +102,8 @@ type ClusterInstance struct {
 	// Sole marks the targets that allow only one consumer. If it is not nil, it has one element
 	// per target: the reason for that limit, or "" if the target allows several consumers.
 	Sole []string
-	// Disturbances returns a target's disturbances, in the order of Cluster.Disturbances.
+	// Disturbances returns the disturbances for one target, in the order of
+	// Cluster.Disturbances. The argument is the target's index in Cluster.Targets.
 	Disturbances func(target int) []Disturbance
 	// Close stops the nodes.
 	Close func(ctx context.Context) error

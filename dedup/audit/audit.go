@@ -20,7 +20,7 @@ type Plan struct {
 	Outbox, Markers *Store
 
 	// These counts come from metrics and must cover the same period. Nil means unknown.
-	//   - Caught is the number of duplicates that the consumer caught.
+	//   - Caught is the number of duplicates that the consumer detected and skipped.
 	//   - CaughtByBroker is the number of publishes whose verdict was Duplicate.
 	//   - Retries is the number of repeated publishes. By default it is counted from
 	//     Sent.
@@ -42,7 +42,7 @@ type Plan struct {
 	// a message a duplicate may still arrive (see dedup.Horizon). Zero means
 	// unknown.
 	Window, Horizon time.Duration
-	// AllowSkipped lets a check be clean although it skipped rows without a key, a
+	// AllowSkipped lets a check pass ([Clean]) although it skipped rows without a key, a
 	// sequence number or a usable time.
 	AllowSkipped bool
 	// Most is the maximum number of examples per finding. Zero means 10.

@@ -16,8 +16,9 @@ import (
 // pool.
 var errBad = driver.ErrBadConn
 
-// Table names a table or view and its columns. It has a row per effect, per message or
-// per attempt. Name may be SCHEMA.TABLE. Names in a database are case-sensitive.
+// Table names a table or view, and the columns that the audit reads. The table has one row for
+// each effect, for each sent message, or for each attempt to send a message. Name may be
+// SCHEMA.TABLE. Names in a database are case-sensitive.
 type Table struct {
 	In   *Database
 	Name string

@@ -3,7 +3,8 @@
 // markers, and checks that:
 //
 //   - no business key has two effects ([AppliedTwice]);
-//   - each producer's sequence has no gap ([Gap]) and one key per number ([Renamed]);
+//   - no sequence number of a producer is missing ([Gap]) or has two different keys
+//     ([Renamed]);
 //   - each message has an effect and each effect has a message ([Missing], [Unasked],
 //     [CountsDiffer]);
 //   - the number of caught duplicates fits the number of retries ([CaughtTooFew],

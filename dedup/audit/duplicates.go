@@ -27,9 +27,9 @@ func duplicates(ctx context.Context, p *Plan, out *Check) (err error) {
 	if col := o.effectTimeColumn(); col != "" {
 		stamp = o.micros(col)
 	}
-	// inPeriod returns the SQL condition that a key or row with the time last is to
-	// be checked. A missing time or a time in the future counts as inside the period,
-	// so that a wrong time can't hide a duplicate.
+	// inPeriod returns a SQL condition that is true if a time lies in the audited period. Its
+	// argument is the SQL expression for that time. A missing time or a time in the future
+	// counts as inside the period, so that a wrong time can't hide a duplicate.
 	inPeriod := func(last string) string {
 		if o.effectTimeColumn() == "" {
 			return "1 = 1"

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// JSON writes the report as JSON, in the version [Schema].
+// JSON writes the report as JSON. The constant [Schema] is the version of that format.
 func (r *Report) JSON(w io.Writer) error {
 	enc := json.NewEncoder(w)
 	enc.SetIndent("", "  ")
@@ -113,7 +113,7 @@ func (e *Example) line() string {
 	return strings.Join(parts, ", ")
 }
 
-// Markdown writes the report as a page.
+// Markdown writes the report as a Markdown document.
 func (r *Report) Markdown(w io.Writer) error {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "# Audit\n\nJudged %s. %s\n\n| check | | what was checked |\n|---|---|---|\n", r.judged(), r.conclusion())

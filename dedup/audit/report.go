@@ -9,7 +9,8 @@ const Schema = 1
 // Kind is the type of a finding.
 type Kind string
 
-// The kinds of finding.
+// The kinds of finding. The package comment lists their checks, and [Kind.Meaning] explains
+// each kind.
 const (
 	AppliedTwice  Kind = "applied-twice"
 	Gap           Kind = "gap"
@@ -54,7 +55,8 @@ func (k Kind) Meaning() string {
 type Example struct {
 	Key      string `json:"key,omitempty"`
 	Producer string `json:"producer,omitempty"`
-	// From and To are a range of missing sequence numbers, or the number that has several keys.
+	// From and To are the first and last of a range of missing sequence numbers. For [Renamed],
+	// they give the sequence number that has several keys.
 	From *int64 `json:"from,omitempty"`
 	To   *int64 `json:"to,omitempty"`
 	// Count is a number of effects, keys, attempts or messages.
@@ -83,8 +85,9 @@ type Finding struct {
 // Check is the result of one check.
 type Check struct {
 	Name string `json:"name"`
-	// State is clean, found, failed or not-asked. A failed check found nothing, but
-	// ended with an error, had no usable rows, or skipped rows.
+	// State is the check's outcome. Clean means that it found no problem, and Found that it
+	// found some. Failed means that it found none, but ended with an error, had no usable rows,
+	// or skipped rows. NotAsked means that the Plan lacks its inputs.
 	State State `json:"state"`
 	// Saw describes what was checked, or why the check could not run.
 	Saw      string    `json:"saw"`
@@ -109,7 +112,7 @@ const (
 type Report struct {
 	Schema int       `json:"schema"`
 	At     time.Time `json:"at"`
-	// Since and Until bound the period that was judged. A zero Since means from the beginning.
+	// Since and Until bound the period that was checked. A zero Since means from the beginning.
 	Since  time.Time `json:"since,omitzero"`
 	Until  time.Time `json:"until"`
 	Checks []Check   `json:"checks"`

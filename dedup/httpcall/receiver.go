@@ -36,9 +36,10 @@ import (
 // other response is replayed to every client that sends the same ID and request. So
 // authenticate requests and check webhook signatures before the Receiver.
 //
-// If a handler panics or its process ends, the outcome is unknown. Within
-// [dedup.CallOptions].Idempotent, a retry runs the handler again with the same [Key]. Otherwise
-// the request stays in [dedup.Calls.Open] until it is reconciled.
+// If a handler panics or its process ends, the outcome is unknown. If a retry arrives within
+// the period [dedup.CallOptions].Idempotent, the handler runs again with the same [Key].
+// Otherwise the handler doesn't run, and [dedup.Calls.Open] lists the request until it is
+// reconciled.
 //
 // The handler's context ends after [dedup.CallOptions].Bound, and not when the client
 // disconnects. If the handler returns after that without writing anything, the outcome is
@@ -49,9 +50,9 @@ import (
 // no body. Handlers can't flush or hijack.
 //
 // If the store has not saved a response after 5 s, the response is sent anyway and the Receiver
-// keeps trying in the background. Meanwhile a copy gets 409 or 503. If the store stays
-// unavailable, the Receiver logs a warning. The request is then treated like one whose process
-// has ended.
+// keeps trying in the background. Meanwhile a retry of the request gets 409 or 503. If the
+// store stays unavailable, the Receiver logs a warning. The request is then treated like one
+// whose process has ended.
 type Receiver struct {
 	// Calls stores the requests' IDs and responses. Its [dedup.CallOptions].Bound
 	// is the timeout of the handler's context.
@@ -59,8 +60,8 @@ type Receiver struct {
 	// ID returns a request's ID. If it returns an error, the request is refused.
 	//
 	// Nil means the value of the header [KeyHeader], which may be quoted, as in the IETF draft,
-	// or unquoted. The two forms count as the same ID, unless the first requests with each form
-	// arrive at the same moment.
+	// or unquoted. The quoted and unquoted forms count as the same ID. The exception is a new
+	// ID that arrives in both forms at the same moment.
 	ID func(r *http.Request, body []byte) (string, error)
 	// Scope returns the owner of a request's ID, such as the authenticated client. Each scope
 	// has its own IDs, so a client can't read another's responses by guessing an ID. Leave it

@@ -35,7 +35,7 @@ func WithID(ctx context.Context, id string) context.Context {
 	return context.WithValue(ctx, idKey, id)
 }
 
-// ID returns what WithID or a [Receiver] put into ctx, or "".
+// ID returns the request ID that [WithID] or a [Receiver] put into ctx, or "".
 func ID(ctx context.Context) string {
 	id, _ := ctx.Value(idKey).(string)
 	return id

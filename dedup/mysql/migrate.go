@@ -54,8 +54,8 @@ var errOthers = errors.New("another process is running Migrate")
 // once: each waits for the others until ctx ends. It refuses a newer schema with
 // [dedup.ErrVerify].
 //
-// If it can't create the index of version 3, for lack of permission or because the outbox is
-// locked, it logs a warning and succeeds. Relays work without that index.
+// If it can't create the outbox index that schema version 3 adds, for lack of permission or
+// because the outbox is locked, it logs a warning and succeeds. Relays work without that index.
 func (s *Store) Migrate(ctx context.Context) error {
 	if err := s.migrate(ctx); number(err) == tableDenied {
 		return fmt.Errorf("dedup/mysql: migrate: %w; run Migrate, or the SQL of 'onceline schema mysql', as a user who may create tables, and grant this user the permissions that Verify names", err)

@@ -14,9 +14,9 @@ import (
 	"github.com/onceline/onceline/dedup/internal/sqltx"
 )
 
-// RelayOutbox implements [dedup.OutboxStore]. It locks a row for each lane in a
-// transaction that stays open while send runs. If the relay is killed, its lanes are
-// therefore free as soon as the server notices. That transaction holds no other locks
+// RelayOutbox implements [dedup.OutboxStore]. For each lane (see [dedup.OutboxLanes]) it locks
+// one row, in a transaction that stays open while send runs. If the relay is killed, its lanes
+// are therefore free as soon as the server notices. That transaction holds no other locks
 // meanwhile.
 func (s *Store) RelayOutbox(ctx context.Context, turn dedup.OutboxTurn, send func(rows []dedup.OutboxRow) []dedup.OutboxFate) (int, error) {
 	if err := checkNames(turn.Topic); err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/onceline/onceline/dedup"
 )
 
-// The kinds of guards, for [Telemetry.Took]. A guard is a type of package dedup
-// that deduplicates effects.
+// The values for the kind argument of [Telemetry.Took]. Each names a type of package dedup that
+// deduplicates effects.
 const (
 	Inbox    = "inbox"
 	Position = "position"

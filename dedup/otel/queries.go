@@ -149,15 +149,15 @@ func (t *Telemetry) Partitions(name string, store Partitioned) (stop func()) {
 	})
 }
 
-// DuplicatesApplied exports a consumer's metric duplicate_processing, the number of surplus
-// effects, until stop is called. The function count returns that number. It must examine the
-// effects themselves, over a longer period than the markers are kept. A business key with n
-// effects counts n-1.
+// DuplicatesApplied exports how many effects a consumer has applied in excess, as the metric
+// duplicate_processing, until stop is called. You supply the function count, which returns that
+// number. For example, three invoices for one order count as two. The function must examine the
+// effects themselves, over a longer period than the markers are kept.
 //
 // count runs at each collection, so it must be cheap. For example, it can read a view that a
-// job refreshes, or a result of "onceline audit". Its errors are counted. If its result
-// decreases, as after a repair, the counter does not. A second call for the same consumer
-// replaces the first.
+// job refreshes, or a result of "onceline audit". Its errors are counted as failed queries. If
+// its result decreases, as after a repair, the exported counter keeps its value. A second call
+// for the same consumer replaces the first.
 func (t *Telemetry) DuplicatesApplied(consumer string, count func(ctx context.Context) (int64, error)) (stop func()) {
 	var mu sync.Mutex
 	highest := int64(0)

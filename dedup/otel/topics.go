@@ -40,7 +40,8 @@ func (t *Telemetry) Relay(r *dedup.Relay) (stop func()) {
 	}
 }
 
-// Published returns a function for the RelayOptions.Published of a topic's relay.
+// Published returns a function that records metrics for each Publish call of a topic's relay.
+// Use it as [dedup.RelayOptions].Published.
 func (t *Telemetry) Published(topic string) func(dedup.RelayPublish) {
 	options := []metric.RecordOption{metric.WithAttributes(destination(topic))}
 	return func(p dedup.RelayPublish) {
@@ -62,11 +63,11 @@ type topicPublishers struct {
 
 // Publisher wraps p to export the age of the messages that it sends to a topic, and the
 // broker's dedup window. A retry that is older than the window is stored as a second message.
-// Closing the result ends the export.
+// Closing the returned publisher ends the export.
 //
 // The age counts from Message.Time, which the first attempt sets and retries keep. If Time is
-// the time of a business event, as in an outbox, the age says nothing about retries. Put
-// [broker.Retry] around the result, so that every attempt is measured.
+// the time of a business event, as in an outbox, the age doesn't measure retries. Put
+// [broker.Retry] around the returned publisher, so that every attempt is measured.
 func (t *Telemetry) Publisher(p broker.Publisher, topic string) broker.Publisher {
 	t.mu.Lock()
 	defer t.mu.Unlock()

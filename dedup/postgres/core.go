@@ -113,9 +113,12 @@ func (c *core) claimMarkers(ctx context.Context, q querier, settings string, mar
 	return nil
 }
 
-// kept returns the indexes of the timed markers that have a partition, and sets the other claims to
-// Outside. If the cached partitions don't cover a marker, it reloads them, because the partition
-// may have been created since.
+// kept selects the markers that can be stored. Each marker has a time (Key.At), and needs the
+// daily partition for that time. kept returns the indexes of the markers whose partition
+// exists. For every other marker, it sets the result in claims to Outside or NotReady.
+//
+// If the cached partitions don't cover a marker, it reloads them, because the partition may
+// have been created since.
 func (c *core) kept(ctx context.Context, q querier, markers []dedup.Marker, claims []dedup.Claim) ([]int, error) {
 	for known := c.days.Load(); ; {
 		kept, outside := make([]int, 0, len(markers)), 0

@@ -83,8 +83,8 @@ func (s session) Exec(ctx context.Context, script string) error {
 // consumer and needs no DDL permission. Several processes may call it at once: each waits for
 // the others until ctx ends. It refuses a newer schema with dedup.ErrVerify.
 //
-// If it can't create the index of version 4, for lack of permission or because the outbox is
-// locked, it logs a warning and succeeds. Relays work without that index.
+// If it can't create the outbox index that schema version 4 adds, for lack of permission or
+// because the outbox is locked, it logs a warning and succeeds. Relays work without that index.
 func (c *core) Migrate(ctx context.Context) error {
 	err := c.alone(ctx, func(q querier) error {
 		// Another process may have created the tables before this one got the lock.

@@ -25,11 +25,11 @@ const (
 type Options struct {
 	// Schema is the schema of the tables.
 	//
-	// Empty follows the connection's search_path, so tenants with their own search_path get their
-	// own tables. If the tables already exist in public or further along the path, the store uses
-	// those and logs a warning. It also warns if Migrate can't create the tables in the first schema
-	// and uses a later one or public. A store finds its schema once, so give each tenant its own
-	// store.
+	// Empty follows the connection's search_path, so tenants with their own search_path get
+	// their own tables. If the tables already exist in public, or in a later schema of the
+	// path, the store uses those tables and logs a warning. It also warns if Migrate can't
+	// create the tables in the path's first schema, and falls back to a later schema or to
+	// public. A store looks up its schema only once, so give each tenant its own store.
 	Schema string
 	// Window is the least time for which markers are kept. Zero means seven days. Stores that
 	// share a database expire markers by the longest window in use among them.
@@ -39,8 +39,9 @@ type Options struct {
 	// Horizon, if not zero, is how long after a message a duplicate may still arrive.
 	// New refuses a window that is shorter than the horizon.
 	Horizon dedup.Horizon
-	// Ahead is how far in advance partitions are created. This reserve allows for an outage of the
-	// maintenance, and for producers whose clocks run ahead. Zero means two days.
+	// Ahead is how far in advance the daily partitions for markers are created. This reserve
+	// allows for an outage of the maintenance, and for producers whose clocks run ahead. Zero
+	// means two days.
 	Ahead time.Duration
 	// LockTimeout bounds the wait for a lock. Zero means 5 s.
 	LockTimeout time.Duration

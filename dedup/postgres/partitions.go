@@ -188,18 +188,18 @@ func (c *core) makeDays(ctx context.Context, window time.Duration) (made []strin
 
 // Maintained reports the changes that [Store.Maintain] made.
 type Maintained struct {
-	Made, Dropped []string // partitions
-	Deleted       int64    // markers without a time
+	Made, Dropped []string // the daily partitions that were created and dropped
+	Deleted       int64    // the number of deleted markers without a Key.At
 }
 
 // chunk is how many markers one statement deletes.
 const chunk = 5000
 
-// Maintain creates the daily partitions for the coming days, and removes the markers that are older
-// than the longest window in use in the schema. It drops whole partitions for markers with a
-// Key.At, and deletes the other (plain) markers in batches. It has to run about once an hour, as
-// dedup.Open and dedup.StartMaintenance arrange. Concurrent calls are safe. It blocks until it is
-// done or ctx ends.
+// Maintain creates the daily partitions for the coming days, and removes expired markers. If
+// several stores share the schema, the longest Options.Window among them applies. It drops
+// whole partitions for markers with a Key.At, and deletes the other (plain) markers in batches.
+// It has to run about once an hour; dedup.Open and dedup.StartMaintenance do that for you.
+// Concurrent calls are safe. It blocks until it is done or ctx ends.
 //
 // The role needs no DDL permission from schema version 3 on. Before that only the tables' owner
 // can change partitions; for another role Maintain deletes the plain markers and returns an error.

@@ -51,8 +51,8 @@ func AppliedFromPipelined[M any](ctx context.Context, p *dedup.Position[pgx.Tx],
 	return p.Apply(ctx, at, prev, offsets, Pipelined(p.Driver(), dedup.OneLane(len(msgs)), func(b *pgx.Batch, i int) { queue(b, msgs[i]) }))
 }
 
-// Pipelined turns a function that queues the statements of one message into [dedup.Effects]. The
-// Fault method of d, usually the store, decides whether an error requires a retry of the whole
+// Pipelined turns a function that queues the statements of one message into [dedup.Effects]. d
+// is usually the store. Its Fault method decides whether an error requires a retry of the whole
 // transaction. Pass [dedup.Batch].Lanes as lanes.
 func Pipelined(d interface{ Fault(error) dedup.Fault }, lanes []string, queue func(b *pgx.Batch, i int)) dedup.Effects[pgx.Tx] {
 	refused := false

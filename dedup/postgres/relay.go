@@ -14,10 +14,10 @@ import (
 	"github.com/onceline/onceline/dedup/internal/sqltx"
 )
 
-// RelayOutbox implements [dedup.OutboxStore]. It holds an advisory lock for each lane in a
-// transaction that stays open while send runs. If the relay is killed, its lanes are therefore
-// free as soon as the server notices. That transaction has no snapshot and no writes during
-// send, so it doesn't hold up vacuum.
+// RelayOutbox implements [dedup.OutboxStore]. For each lane (see [dedup.OutboxLanes]) it takes
+// an advisory lock, in a transaction that stays open while send runs. If the relay is killed,
+// its lanes are therefore free as soon as the server notices. That transaction has no snapshot
+// and no writes during send, so it doesn't hold up vacuum.
 func (c *core) RelayOutbox(ctx context.Context, turn dedup.OutboxTurn, send func(rows []dedup.OutboxRow) []dedup.OutboxFate) (int, error) {
 	if err := checkTopic(turn.Topic); err != nil {
 		return 0, err

@@ -143,8 +143,8 @@ func (c *outboxCursor) noteRead(epoch int, seq int64) {
 	}
 }
 
-// ProbeOutbox implements [dedup.OutboxProber] with one statement, outside a transaction. It reads
-// only rows above the horizon, because the turn that moved the horizon has seen the others.
+// ProbeOutbox implements [dedup.OutboxProber] with one statement, outside a transaction. It
+// reads only recent rows, and skips the older ones that a relay of this store has already seen.
 func (c *core) ProbeOutbox(ctx context.Context, topic string) (sum int64, err error) {
 	if err := checkTopic(topic); err != nil {
 		return 0, err

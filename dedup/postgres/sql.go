@@ -31,8 +31,9 @@ var _ dedup.PositionDriver[*sql.Tx] = (*SQL)(nil)
 
 // NewSQL works like [New], but for database/sql. The caller must still close db.
 //
-// A transaction takes one more round trip than with pgx, to set its timeouts, unless all three are
-// negative. [dedup.Inbox.Once] avoids that round trip for a message that has a single marker.
+// A transaction takes one more round trip than with pgx, to set its timeouts, unless
+// LockTimeout, StatementTimeout and IdleTimeout are all negative. [dedup.Inbox.Once] avoids
+// that round trip for a message that has a single marker.
 func NewSQL(db *sql.DB, o Options) (*SQL, error) {
 	if db == nil {
 		return nil, broker.Errorf(broker.ErrInvalid, nil, "dedup/postgres: the *sql.DB is nil")

@@ -29,7 +29,7 @@ type Options struct {
 	// Horizon, if not zero, is how long after a message a duplicate may still arrive.
 	// New refuses a window that is shorter than the horizon.
 	Horizon dedup.Horizon
-	// Timeout bounds one round trip. Zero means 2 s.
+	// Timeout limits one round trip to Redis. Zero means 2 s.
 	Timeout time.Duration
 	// NoVerify makes New skip [Store.Verify], for a user without the INFO permission or a server
 	// that you know never fills up. If the server does evict a record, that message's next copy is

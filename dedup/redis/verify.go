@@ -12,9 +12,9 @@ import (
 	"github.com/redis/rueidis"
 )
 
-// Verify reports the servers that may evict records, as [dedup.ErrVerify]. A server passes if
-// its maxmemory-policy is noeviction or its maxmemory is 0. New calls Verify, and you may repeat
-// it, because both settings can change while a server runs.
+// Verify returns a [dedup.ErrVerify] error that names the servers that may evict records. A
+// server passes if its maxmemory-policy is noeviction or its maxmemory is 0. New calls Verify,
+// and you may repeat it, because both settings can change while a server runs.
 //
 // It sends INFO to each node that the client knows, replicas included. A node that doesn't respond
 // is logged with slog. If no node responds, the error is [dedup.ErrLost].

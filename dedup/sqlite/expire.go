@@ -12,13 +12,14 @@ import (
 // chunk is how many markers one transaction deletes. The limit keeps effects from waiting long.
 const chunk = 2000
 
-// Expire deletes the markers that are older than the longest window in use in the database, and
-// returns how many. A marker's age counts from its Key.At, or else from when it was written.
-// From then on, a message whose Key.At is older than that window gets the outcome
-// OutsideWindow.
+// Expire deletes the markers that have expired, and returns how many. If several stores share
+// the database, the longest Options.Window among them applies. A marker's age counts from its
+// Key.At, or else from when it was written. From then on, a message whose Key.At is older than
+// that window gets the outcome OutsideWindow.
 //
 // Expire works in short transactions, between which effects continue. It has to run about once
-// an hour, as [dedup.Open] and [dedup.StartMaintenance] arrange. Concurrent calls are safe.
+// an hour; [dedup.Open] and [dedup.StartMaintenance] do that for you. Concurrent calls are
+// safe.
 func (s *Store) Expire(ctx context.Context) (int64, error) {
 	var window time.Duration
 	if err := s.Transact(ctx, func(tx *sql.Tx) (err error) {

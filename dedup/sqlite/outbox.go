@@ -33,11 +33,11 @@ func (s *Store) AddOutbox(ctx context.Context, tx *sql.Tx, topic string, rows []
 // DelaysOutbox implements [dedup.OutboxDelayer].
 func (s *Store) DelaysOutbox() bool { return true }
 
-// RelayOutbox implements [dedup.OutboxStore]. Keeping a transaction open during send would block
-// all writers, so the relay leases its lanes for a limited time instead of locking them. One
-// transaction takes the leases. After send, a second records the results for the lanes that no
-// other relay has taken over. The lanes of a killed relay are free when its lease ends, a few
-// seconds after turn.Bound.
+// RelayOutbox implements [dedup.OutboxStore]. Keeping a transaction open during send would
+// block all writers, so the relay leases its lanes (see [dedup.OutboxLanes]) for a limited time
+// instead of locking them. One transaction takes the leases. After send, a second records the
+// results for the lanes that no other relay has taken over. The lanes of a killed relay are
+// free when its lease ends, a few seconds after turn.Bound.
 func (s *Store) RelayOutbox(ctx context.Context, turn dedup.OutboxTurn, send func(rows []dedup.OutboxRow) []dedup.OutboxFate) (int, error) {
 	if err := s.relay.prepare(ctx, s.db); err != nil {
 		return 0, wrapRelay(err)

@@ -30,8 +30,9 @@ func headersOf(metadata message.Metadata) broker.Headers {
 }
 
 // isTransportHeader reports whether name is one of the headers that an adapter writes itself,
-// such as onceline-id. Watermill's own drivers present them as metadata. They describe the
-// earlier publish, and Publish would refuse them.
+// such as onceline-id. Watermill's own drivers copy such headers into a received message's
+// metadata. They must be dropped if that message is forwarded, because they describe how it was
+// first published, and Publish refuses reserved headers.
 func isTransportHeader(name string) bool {
 	return strings.HasPrefix(name, broker.ReservedPrefix) && name != broker.HeaderBodyType && name != broker.HeaderTypes &&
 		!strings.HasPrefix(name, broker.NativePrefix) && !strings.HasPrefix(name, broker.ReservedPrefix+"dead-letter-")

@@ -43,8 +43,9 @@ type Event struct {
 	Detail string
 }
 
-// An event comes after minGap to maxGap opportunities. The minimum lets a retry succeed,
-// and the maximum makes the event certain for every seed.
+// Between two events of one kind, there are minGap to maxGap requests or messages that the
+// event could affect. The minimum lets a retry succeed, and the maximum makes the event certain
+// for every seed.
 const (
 	minGap = 5
 	maxGap = 15
@@ -115,8 +116,8 @@ type injector struct {
 	allowed   map[offer]bool       // a cache, because building a boundary is slow
 }
 
-// offer is a deviation that the emulator could apply, together with the settings
-// of the entity. It is the key of the cache source.allowed.
+// offer is a misbehaviour that the emulator could inject, together with the settings of the
+// entity. It is the key of the cache injector.allowed.
 type offer struct {
 	deviation            fault.Deviation
 	ordered, exactlyOnce bool

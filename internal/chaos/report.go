@@ -67,8 +67,9 @@ var repeatKinds = []Kind{Duplicate, ExpiredLease, LostAck, Rebalance, KillBefore
 func (t *tally) report() BrokerReport {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	// A redelivery that follows a lost delivery tests nothing, because no consumer
-	// saw the first one. In that case another event must have caused a repeat.
+	// A redelivery that follows a lost delivery tests nothing, because no consumer saw the
+	// first one. So if deliveries were lost, also require an event that makes a consumer see a
+	// message twice.
 	seenTwice := t.events[LostDelivery] == 0 || slices.ContainsFunc(repeatKinds, func(k Kind) bool { return t.events[k] > 0 })
 	return BrokerReport{t.emulator.Name(), maps.Clone(t.events), t.deliveries, t.redeliveries, t.redeliveries > 0 && seenTwice}
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/onceline/onceline/localstack/fault"
 )
 
-// rule is a kind of event, and the condition under which a boundary allows it.
+// rule describes one kind of injected event, and the condition under which a boundary allows
+// it.
 type rule struct {
 	kind    Kind
 	detail  string
@@ -34,8 +35,9 @@ func declares(claim boundary.Claim, answers ...boundary.Answer) func(boundary.Bo
 }
 
 var deviationRules = map[fault.Deviation]rule{
-	// NotApplicable also allows duplicates, because it means that no ack is final
-	// on that broker.
+	// The claim is whether a message is redelivered after a confirmed ack. Its answer is
+	// NotApplicable on a broker that never confirms acks. Any ack may be lost there, so
+	// duplicates are allowed too.
 	fault.Duplicate: {kind: Duplicate, detail: "acked, but delivered again",
 		allowed: declares(boundary.DeliverRedeliverAfterAck, boundary.Redelivered, boundary.NotApplicable)},
 	fault.Reorder: {kind: Reorder, detail: "delivered after the next one",

@@ -57,7 +57,7 @@ func Errorf(line int, format string, args ...any) error {
 
 var errTooLong = fmt.Errorf("too long: a line, row or JSON object can have at most %d MiB", MaxRecord>>20)
 
-// Quote quotes a value from a file for a message, shortening it if it is long.
+// Quote quotes a value from a file for use in an error message. It shortens a long value.
 func Quote(s string) string {
 	if utf8.RuneCountInString(s) > 60 {
 		return fmt.Sprintf("%.60q…", s)

@@ -29,7 +29,7 @@ type Times struct {
 	mixed       bool
 }
 
-// PerSecond maps each unit to how many of it make a second.
+// PerSecond maps each time unit to the number of such units in a second.
 var PerSecond = map[string]int64{"s": 1, "ms": 1e3, "us": 1e6, "ns": 1e9}
 
 var unitNames = map[string]string{"s": "seconds", "ms": "milliseconds", "us": "microseconds", "ns": "nanoseconds"}

@@ -6,14 +6,19 @@ import (
 	"github.com/onceline/onceline/broker"
 )
 
-// escapedPrefix replaces broker.NativePrefix in outbox rows. It isn't reserved.
+// escapedPrefix replaces broker.NativePrefix in outbox rows. Unlike broker.NativePrefix, it
+// isn't a reserved prefix, so every release can publish it.
 const escapedPrefix = "onceline_native-"
 
-// EscapeName returns the name under which an outbox row stores a header of hs.
-// It renames a native header that is only informational, because a relay of
-// release 2ab4381 parks any row with a native header. A header that sets a
-// broker property keeps its name, because a relay of release 911a1bf needs that
-// name to set the property.
+// EscapeName returns the name under which an outbox row stores a header of hs. The name must
+// work with the relays of older releases.
+//
+// Only native headers are affected. Their names start with broker.NativePrefix, and they carry
+// a property of one broker. A relay of the first release (2ab4381) refuses to send a row that
+// has such a header, so a native header that is only informational is renamed.
+//
+// A header that sets a broker property keeps its name, because a relay of the second release
+// (911a1bf) needs that name to set the property.
 func EscapeName(hs broker.Headers, name string) string {
 	property, native := strings.CutPrefix(name, broker.NativePrefix)
 	if !native || !isInformational(hs, name, property) {

@@ -15,9 +15,9 @@ import (
 	"github.com/onceline/onceline/internal/idshape"
 )
 
-// Header is the name of the header that carries an Origin, as
-// "IDHASH:CONTENT:DEDUPID". It has the native prefix because release 911a1bf
-// refuses to publish any other reserved name that it doesn't know.
+// Header is the name of the header that carries an Origin, as "IDHASH:CONTENT:DEDUPID". Its
+// name starts with broker.NativePrefix because release 911a1bf refuses to publish any other
+// reserved name that it doesn't know.
 const Header = broker.NativePrefix + "origin"
 
 // Origin identifies a message that another producer sent with a value in the

@@ -11,7 +11,8 @@ import (
 	"github.com/onceline/onceline/internal/sleep"
 )
 
-// topology is the application between the simulation and the broker.
+// topology is the application under test: a producer and a handler, with or without an outbox
+// and an inbox.
 type topology interface {
 	// submit passes messages to the producer. They are kept if the producer
 	// crashes.

@@ -19,8 +19,8 @@ const (
 	Reordered    Check = "reordered"     // the effects of a key are out of order
 	FalseReceipt Check = "false-receipt" // a receipt contradicts what the broker did
 	Corrupt      Check = "corrupt"       // a delivery differs from what was published
-	Silent       Check = "silent"        // after healing there is neither progress nor an error
-	Stuck        Check = "stuck"         // after healing there are errors but no progress, or a shutdown hangs
+	Silent       Check = "silent"        // after the faults have ended, there is neither progress nor an error
+	Stuck        Check = "stuck"         // after the faults have ended, there are errors but no progress, or a shutdown hangs
 	Ended        Check = "ended"         // a transient error ended Consume or the relay
 	BusyLoop     Check = "busy-loop"     // a process calls or fails without a pause
 	Leak         Check = "leak"          // memory grows, or goroutines or connections are left

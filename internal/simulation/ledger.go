@@ -65,7 +65,8 @@ type exception struct {
 	reason string
 }
 
-// ledger follows every message and checks receipts, duplicates and order.
+// ledger records every publish, delivery, settle and effect of a run, and checks receipts,
+// duplicates and order.
 type ledger struct {
 	*journal
 	mode *Mode

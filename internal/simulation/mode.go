@@ -21,7 +21,8 @@ import (
 	"github.com/onceline/onceline/localstack/memnet"
 )
 
-// Lease is the lease that modes should request. Handlers are timed to outlast it.
+// Lease is the value that each broker configuration ([Mode]) should use as Entity.Lease. The
+// simulation's slow handlers are timed to run for longer than this.
 const Lease = 20 * time.Second
 
 // Password is the valid password of a broker that requires a login. It is RabbitMQ's default.
@@ -49,8 +50,8 @@ type Mode struct {
 	// commit and overwrite it, as Kafka's boundary declares. Messages whose acks
 	// were confirmed before the late commit arrived may then be redelivered.
 	LateCommits bool
-	// Standby is set if the broker delivers to only one consumer of a group at a
-	// time, and explains why. No claim covers this behaviour.
+	// Standby is set if the broker delivers to only one consumer of a group at a time, and
+	// explains why. It can't be derived from Boundary, because no conformance claim covers it.
 	Standby string
 	// CopiesBodies is true if the adapter documents that it keeps two copies of
 	// each unsettled message's body in memory.

@@ -14,8 +14,9 @@ import (
 	"github.com/onceline/onceline/dedup/sqlite"
 )
 
-// outboxTopology is the topology outbox, relay, broker, Consume, inbox, on a SQLite file.
-// An effect is a row, and only committed rows reach the ledger.
+// outboxTopology is the application that publishes through an outbox and a relay, and consumes
+// through Consume and an inbox. Both stores are in one SQLite file. An effect is a row, and is
+// reported to the ledger only once it is committed.
 type outboxTopology struct {
 	ledger  *ledger
 	topic   string

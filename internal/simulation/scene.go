@@ -21,8 +21,9 @@ type Workload struct {
 	Name string
 	// MaxDeliveries applies unless the mode has no delivery limit, or allows only a lower one.
 	MaxDeliveries int
-	// LongLease requests the broker's default lease if leases can't be extended. That is
-	// the documented remedy for work that outlasts such a lease.
+	// LongLease marks a workload that keeps messages unsettled for minutes. If the broker can't
+	// extend leases, the workload runs with the broker's default lease instead of the short
+	// [Lease]. The docs recommend a longer lease for such work.
 	LongLease bool
 
 	login  bool               // the broker asks for a password

@@ -44,7 +44,7 @@ func Workloads() []Workload {
 	}
 }
 
-// strict holds options that dead-letter a failing message within seconds. They
+// strict holds options for Consume that dead-letter a failing message within seconds. They
 // quickly expose a Consume that wastes delivery attempts.
 var strict = broker.ConsumeOptions{MaxAttempts: 5}
 

@@ -164,10 +164,10 @@ func handlerOutage(failure error) func(*scene) {
 		if !postponed && failures.Load() > int64(outageLength/time.Second) {
 			s.failf(Hammered, "", "the handler was called %d times after the first minute of the outage", failures.Load())
 		}
-		// The circuit breaker opens at the fifth failing message. Some brokers
-		// deliver a fifth message only after earlier ones are settled, so up to four
-		// may be dead-lettered. See outageOfOneKey for the settings that prevent
-		// this.
+		// Consume detects an outage only once five different messages have failed. Until then,
+		// failing messages use up their attempts. Some brokers deliver the fifth message only
+		// after the earlier ones are settled, so the first four may be dead-lettered. See
+		// outageOfOneKey for the settings that prevent this.
 		if !postponed {
 			s.tolerate(msgs, 4, keysWaitForEachOther(s.mode))
 		}
@@ -200,7 +200,7 @@ func outageOfOneKey(s *scene) {
 // because a consumer can't tell them from an outage at first.
 const allBadLimit = time.Hour
 
-// allBad has a backlog of messages that all fail, and healthy ones behind it.
+// allBad publishes a backlog of messages that always fail, followed by healthy messages.
 func allBad(s *scene) {
 	s.publish(s.backlogSize(40, 2500), func(_ int, o *order) { o.behavior = broken })
 	s.publish(10, nil)
@@ -218,7 +218,8 @@ func allBad(s *scene) {
 // messages without a key can be returned to the broker.
 const parkable = 2000
 
-// postponedInFront has messages that are postponed until those behind them have taken effect.
+// postponedInFront runs a workload in which the first messages are postponed until the later
+// messages have taken effect.
 func postponedInFront(s *scene) {
 	n := s.backlogSize(100, 3000)
 	if s.mode.Entity.Ordered {
@@ -242,8 +243,9 @@ func postponedInFront(s *scene) {
 	s.finish(Stuck, stuckLimit)
 }
 
-// failingKeyInFront has a backlog of one key that fails, and other keys behind it. The messages
-// of that key may be dead-lettered, but only after a handler has tried them.
+// failingKeyInFront publishes a backlog of failing messages with one key, followed by messages
+// with other keys. The messages of that key may be dead-lettered, but only after a handler has
+// tried them.
 func failingKeyInFront(s *scene) {
 	failing := s.publish(s.backlogSize(200, parkable), func(_ int, o *order) { o.key, o.behavior = "failing", broken })
 	healthy := s.publish(20, nil)

@@ -33,7 +33,7 @@ func hungHandlers(s *scene) {
 	s.expectHealthy(p)
 }
 
-// handlerTimeout has as many messages that hang as there are workers, among healthy ones.
+// handlerTimeout mixes healthy messages with enough hanging messages to block every worker.
 func handlerTimeout(s *scene) {
 	s.publish(60, func(i int, o *order) {
 		if i%5 == 0 && i < 40 {
@@ -75,9 +75,10 @@ func turnsSlow(s *scene) {
 		s.finish(Hoarded, 90*time.Second)
 		return
 	}
-	// A key's later messages wait for the slow consumer, which keeps fetching like
-	// any slow replica. So check how many deliveries are held, instead of how long
-	// the backlog takes.
+	// On an ordered entity, the fast consumer can't take over a key while the slow consumer has
+	// messages of it, and the slow consumer keeps fetching. The backlog may therefore take long
+	// even if Consume is correct. Instead of timing it, check that few deliveries remain
+	// unsettled, and that the fast consumer got some work.
 	const leastPrefetch = 64 + 8 // with those that are running
 	time.Sleep(30 * time.Second)
 	var held int
@@ -144,7 +145,8 @@ func movedPartition(s *scene) {
 	s.finish(Stuck, stuckLimit)
 }
 
-// gracefulStop restarts a consumer once, when the other keys have run ahead of a busy one.
+// gracefulStop restarts a consumer once, while one key has a backlog and later messages of
+// other keys have already been handled.
 func gracefulStop(s *scene) {
 	msgs := s.publishBusyKey(s.backlogSize(300, 4000))
 	p := s.start(strict, quick)

@@ -1,8 +1,8 @@
 // Package throttle is how the adapters of cloud services handle a request quota.
 //
-// An adapter passes each throttling error of the service through [Mark]. Package driver
-// then reports such errors at a bounded rate, and keeps the handle healthy while other
-// requests succeed. The adapter also keeps a [Pacer] for each quota, which lowers its
+// An adapter passes each throttling error of the service through [Mark]. Package driver then
+// reports such errors at a bounded rate, and keeps the publisher or receiver healthy while
+// other requests succeed. The adapter also keeps a [Pacer] for each quota, which lowers its
 // request rate.
 package throttle
 

@@ -47,7 +47,8 @@ type Tracked interface {
 	Tracker() *Tracker
 }
 
-// Tracker has the abandoned requests of one publisher.
+// Tracker records one publisher's abandoned requests: those that were sent, but whose caller
+// has stopped waiting for the response.
 type Tracker struct {
 	count  atomic.Int32 // abandoned requests, so that Wait usually takes no lock
 	closed chan struct{}
@@ -189,8 +190,9 @@ func Pick(msgs []broker.Message, at []int) []broker.Message {
 	return picked
 }
 
-// Close cancels the requests that Run has abandoned, and waits for all abandoned requests
-// until ctx ends. Call it once.
+// Close waits until all abandoned requests have ended, or until ctx ends. It first cancels the
+// requests that were sent through [Tracker.Run]. It can't cancel those that an adapter passed
+// to [Tracker.Abandon] itself. Call Close once.
 func (t *Tracker) Close(ctx context.Context) {
 	close(t.closed)
 	var requests []abandoned

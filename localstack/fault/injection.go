@@ -124,11 +124,13 @@ func (i *Injection) TakeEntry(n int) (index int, ok bool) {
 }
 
 // Hold calls f once the [Delay] of a matched request has passed on c, like
-// [clock.Clock.AfterFunc]. If [Set.Clocked] is true, Hold also counts the hit.
+// [clock.Clock.AfterFunc]. If [Set.Clocked] is true, Hold also counts the request in
+// [Injection.Hits].
 func (i *Injection) Hold(c *clock.Clock, f func()) *clock.Timer {
-	// Hold the lock until the hit is counted, so that f can't run before that.
-	// The timer must start first, because a test may advance the clock as soon
-	// as it sees the hit.
+	// Start the timer before incrementing Hits, because a test may advance the clock as soon as
+	// it sees the new count.
+	//
+	// The timer's function takes the same lock, so f can't run until Hits has been incremented.
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	t := c.AfterFunc(i.fault.Delay, func() {

@@ -181,7 +181,8 @@ func (s *scan[H]) visitAndRemove(ctx context.Context, msgs []Message[H]) error {
 	if len(handles) == 0 {
 		return visitErr
 	}
-	// The messages may have been redriven, so a cancellation must not leave them behind.
+	// Remove the messages even if ctx is cancelled. They may already have been redriven. If
+	// they stayed in the dead-letter queue, the next redrive would publish them again.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTime)
 	defer cancel()
 	if err := s.source.Remove(ctx, handles); err != nil {

@@ -83,7 +83,8 @@ func (c Cell) String() string {
 	return c.Store + ", " + c.Broker + ", " + string(c.Disturbance) + " " + string(c.Point)
 }
 
-// Each cell publishes Messages messages, divided evenly among its rounds.
+// Messages is how many messages one test ([Cell]) publishes. They are divided evenly into
+// rounds, and each round injects one fault.
 const (
 	Messages = 200
 	rounds   = 3

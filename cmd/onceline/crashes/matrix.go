@@ -41,7 +41,8 @@ type WrongResult struct {
 	Shows Seen
 }
 
-// OK reports whether the anomaly was seen.
+// OK reports whether the test detected the store's deliberate mistake, that is, whether some
+// round had the result in w.Shows. That proves that the harness can detect such mistakes.
 func (w *WrongResult) OK() bool {
 	return w.Err == nil && slices.ContainsFunc(w.Rounds, func(r Round) bool {
 		return r.Effects == w.Shows || r.Blocked && w.Shows == Never

@@ -18,8 +18,8 @@ type Result struct {
 	// Rounds has one result per round, for the message at which the fault was
 	// injected.
 	Rounds []Round
-	// Others describes anomalies of undisturbed messages, such as a repeated or lost
-	// effect.
+	// Others describes problems, such as a repeated or lost effect, with the messages at which
+	// no fault was injected.
 	Others []string
 	// Err is the error that prevented a result.
 	Err error

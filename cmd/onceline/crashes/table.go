@@ -8,8 +8,9 @@ import (
 	"text/tabwriter"
 )
 
-// Misses returns the failures: cells in which a store broke its promise, and wrong stores
-// whose anomaly was not detected.
+// Misses returns the failed tests of the report. cells lists the tests ([Cell]) in which a real
+// store broke its guarantee. wrong lists the deliberately faulty stores whose mistake went
+// undetected.
 func (r *Report) Misses() (cells []*Result, wrong []*WrongResult) {
 	for _, c := range r.Results {
 		if !c.OK() {

@@ -105,8 +105,9 @@ var forgets = []conformance.Deviation{
 var nackedBehind = conformance.Deviation{Claim: boundary.DeliverRedeliverNack, Answer: boundary.Behind,
 	Reason: "Emulator 0.8.20 redelivers a nacked message after all waiting ones, even later ones of its ordering key (PS-F-142). Google documents no position without ordering, and promises a key's order across redelivery with it. This was not measured on the service."}
 
-// releasedBehind is like nackedBehind, for the messages that a receiver releases
-// when it closes.
+// releasedBehind is the deviation that Google's emulator breaks a key's order when a receiver
+// closes. It redelivers the receiver's unsettled messages after later messages with the same
+// key.
 var releasedBehind = conformance.Deviation{Claim: boundary.DeliverOrderClose, Answer: boundary.Overtaken,
 	Reason: "Emulator 0.8.20 redelivers a message that a closing receiver releases after later ones of its ordering key (PS-F-142). Google promises a key's order across redelivery. This was not measured on the service."}
 

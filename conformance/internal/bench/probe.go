@@ -52,8 +52,8 @@ func (n Need) Disturbs(i *target.Instance) bool {
 	return n.Has(NeedRestart|NeedKill|NeedNetwork|NeedLeader) || n.Has(NeedCut|NeedLoss) && i.Inject == nil
 }
 
-// BarrierNeeds are the needs that probes can share through a [Barrier], in the order in
-// which they run.
+// BarrierNeeds lists the server actions that are performed once for several probes, through a
+// [Barrier]. The probes that need a restart run before the probes that need a kill.
 var BarrierNeeds = []Need{NeedRestart, NeedKill}
 
 // BarrierNeed returns NeedRestart or NeedKill if the probe can share that action with other

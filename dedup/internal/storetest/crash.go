@@ -63,8 +63,10 @@ func commitUnknown[T any](committed bool) func(d dedup.PositionDriver[T], ctx co
 	}
 }
 
-// crashPoints tests that each effect is applied once however often the store fails, and that
-// the outcome of a store failure is never Failed (mikenelsonjr/Accelerators#13).
+// crashPoints tests that each effect is applied once, however often the store fails. It also
+// tests that a failure of the store never has the outcome Failed, which would blame the message
+// and could get it dead-lettered. The GitHub issue mikenelsonjr/Accelerators#13 is the source
+// of this case.
 func crashPoints[T any](t *testing.T, s Setup[T]) {
 	ctx := t.Context()
 	type plan = []func(d dedup.PositionDriver[T], ctx context.Context, f func(T) error) error

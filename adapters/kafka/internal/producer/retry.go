@@ -80,7 +80,8 @@ func (j *joins) abandon(f *flight, msgs []broker.Message, keep bool) {
 	}
 }
 
-// recordLateResult records the result of an abandoned slot.
+// recordLateResult records the broker's response to a message whose Publish call has already
+// returned Unknown. It wakes the retries that wait for that response.
 func (j *joins) recordLateResult(s *slot) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -22,7 +22,8 @@ const (
 	maxQuiet = 2 * time.Second
 )
 
-// consumer is one basic.consume of a flow.
+// consumer is one AMQP consumer (basic.consume). It belongs to a [flow], which manages all
+// consumers of a receiver's channel.
 type consumer struct {
 	f        *flow
 	tag      string

@@ -349,8 +349,9 @@ func (p *publisher) querySequence(ctx context.Context, l *link, fresh bool) erro
 	defer cancel()
 	c, err := l.call(ctx, cmdQuerySequence, func(b []byte) []byte { return putStr(putStr(b, p.ref), p.stream) })
 	if errors.Is(err, codeAccessRefused) {
-		// The query needs the read permission (RMS-F-20). Resending all unconfirmed messages
-		// is safe, but an orphan may be stored twice when it is retried.
+		// The query needs the read permission (RMS-F-20). Without the query, it is still safe
+		// to resend all unconfirmed messages. But if a caller has stopped waiting for a message
+		// (see [orphan]), its retry may store a second copy.
 		p.mu.Lock()
 		reported, last := p.queryDenied, p.logged
 		p.queryDenied = true

@@ -182,8 +182,9 @@ func (f *Options) transactionalStore(ctx context.Context, s *resources) (dedup.R
 	return s.box, nil
 }
 
-// declaredBoundary returns the boundary of e. With a native subscription name the topic may be
-// missing or only a label, so the boundary that the URL selects is the fallback.
+// declaredBoundary returns the guarantees that the adapter declares for e. If e names an
+// existing subscription directly (e.Subscription), e.Topic need not be a real topic, so the
+// lookup may fail. The result is then the boundary of the conformance target that matches url.
 func declaredBoundary(ctx context.Context, url string, c broker.Conn, e broker.Entity) (boundary.Boundary, error) {
 	can, err := broker.CapabilitiesOf(ctx, c, e)
 	switch {

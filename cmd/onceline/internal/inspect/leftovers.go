@@ -83,7 +83,9 @@ func LeftInDeadLetters(ctx context.Context, c broker.Conn, e broker.Entity) Left
 var nameVariants = strings.NewReplacer(".fifo", "", ".", "-", "_", "-", ":", "/")
 
 // mayBeSameTopic reports whether two names may mean one topic. Either can be a native name, or
-// an ARN, URL or path that contains the name. A wrong "true" only fails a drain.
+// an ARN, URL or path that contains the name. A false match is the safe error: another topic's
+// dead-lettered message then counts as left over, so a drain fails instead of missing a
+// message.
 func mayBeSameTopic(a, b string) bool {
 	normalize := func(name string) string { return "/" + nameVariants.Replace(strings.ToLower(name)) + "/" }
 	a, b = normalize(strings.Trim(a, "/")), normalize(strings.Trim(b, "/"))

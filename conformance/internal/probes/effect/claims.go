@@ -60,9 +60,10 @@ var questions = map[string]string{
 	rewound:       "%s, how often is an effect applied if a log is read again from an earlier offset?",
 }
 
-// storeClaimDefinitions returns the definitions of the claims that test each kind of dedup store
-// in the given scenarios. Some kinds skip the scenarios in which they would behave like another
-// kind or scenario.
+// storeClaimDefinitions returns the definitions of the claims that test each kind of dedup
+// store in the given scenarios. The inbox and the stored position get a claim for every
+// scenario. The lease and the call record get none for a rewind. Their variants with fencing or
+// idempotency keys get a claim for only one scenario, which shows the variant's benefit.
 func storeClaimDefinitions(scenarios ...string) []bench.Claim {
 	// If a store deduplicates by message ID, a rewind is the same as a replay, so it is left
 	// out.

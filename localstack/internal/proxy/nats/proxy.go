@@ -50,7 +50,8 @@ func newLink(l *proxy.Link, faults *fault.Set, trace *proxy.Tracer) *natsLink {
 	}
 }
 
-// Serve serves a link until it ends.
+// Serve forwards NATS frames between the client and server connections of l, and injects faults
+// into them. It returns when the connections have ended.
 func Serve(l *proxy.Link, faults *fault.Set, trace *proxy.Tracer) {
 	n := newLink(l, faults, trace)
 	l.Both(
