@@ -34,7 +34,7 @@ func TestRequire(t *testing.T) {
 			{billing, broker.DeliveryLimit, broker.ErrUnsupported, "memory lacks delivery-limit for topic shop.orders"},
 			{broker.Entity{Topic: "new", Group: "app"}, broker.KeyOrder, broker.ErrUnsupported, "set Entity.Ordered"},
 			{billing, "speed", broker.ErrInvalid, "speed"},
-			{broker.Entity{}, broker.Durability, broker.ErrInvalid, "empty name"},
+			{broker.Entity{}, broker.Durability, broker.ErrInvalid, "name is empty"},
 		} {
 			err := broker.Require(s.Context(), wrapped, tc.e, broker.Durability, tc.want)
 			if !errors.Is(err, tc.kind) || err != nil && !strings.Contains(err.Error(), tc.text) {

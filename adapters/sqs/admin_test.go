@@ -36,10 +36,10 @@ func TestEnsure(t *testing.T) {
 		t.Errorf("%d bytes", len(d.Body))
 	}
 	for what, change := range map[string]func(*broker.Entity){
-		"lease":       func(e *broker.Entity) { e.Lease = time.Second },
-		"deliveries":  func(e *broker.Entity) { e.MaxDeliveries = 8 },
-		"dead-letter": func(e *broker.Entity) { e.DeadLetter = strings.Replace(e.Topic, fifoSuffix, "-grave.fifo", 1) },
-		"limit":       func(e *broker.Entity) { e.MaxBody = 20000 },
+		"lease":          func(e *broker.Entity) { e.Lease = time.Second },
+		"delivery limit": func(e *broker.Entity) { e.MaxDeliveries = 8 },
+		"dead-letter":    func(e *broker.Entity) { e.DeadLetter = strings.Replace(e.Topic, fifoSuffix, "-grave.fifo", 1) },
+		"limit":          func(e *broker.Entity) { e.MaxBody = 20000 },
 	} {
 		other := e
 		change(&other)

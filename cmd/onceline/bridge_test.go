@@ -175,7 +175,7 @@ func TestBridgeRejectsWrongCommandLines(t *testing.T) {
 		{"--from=", report.ExitUsage, "no source"},
 		{"--subscription=", report.ExitUsage, "--group or --subscription"},
 		{"--topic=", report.ExitUsage, "--topic is missing"},
-		{"--to=", report.ExitUsage, "nowhere"},
+		{"--to=", report.ExitUsage, "no destination"},
 		{"--refused=send", report.ExitUsage, "--refused"},
 		{"--late=never", report.ExitUsage, "--late"},
 		{"--late=send --inbox=x.db", report.ExitUsage, "--late can't be combined with --inbox"},

@@ -254,7 +254,7 @@ func TestRelayRejectsWrongCommandLines(t *testing.T) {
 		{[]string{"--topic", "orders", "--from", path}, report.ExitUsage, "--to"},
 		{[]string{"--topic", "orders", "--from", path, "--to", url}, report.ExitUnknown, "no such file"},
 		{[]string{"--topic", "orders", "--from", path, "--to", url, "--schema", "x"}, report.ExitUsage, "PostgreSQL"},
-		{[]string{"--topic", "orders", "--from", "oracle://u:secret@h/d", "--to", url}, report.ExitUsage, "neither"},
+		{[]string{"--topic", "orders", "--from", "oracle://u:secret@h/d", "--to", url}, report.ExitUsage, "not the address of a database"},
 		{[]string{"--topic", "orders", "--from", "mysql://u:se%cret@h/d", "--to", url}, report.ExitUsage, "not the address"},
 		{[]string{"--topic", "orders", "--from", "mysql://u:secret@h", "--to", url}, report.ExitUsage, "not the address"},
 		{[]string{"--topic", "orders", "--from", "mariadb://u:secret@h/d?readTimeout=secret", "--to", url}, report.ExitUsage, "not the address"},

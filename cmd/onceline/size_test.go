@@ -22,7 +22,7 @@ func TestSizeEstimatesMarkersAndDuplicates(t *testing.T) {
 		{[]string{"--window", "168h", "--bytes", "120"}, 0, []string{"1,209,600,000, 172,800,000", "145.2 GB"}},
 		{[]string{"--producer-retry", "1h", "--redelivery", "96h", "--replay", "71h"}, 0,
 			[]string{"horizon  168h0m0s (producer's retries 1h0m0s, redelivery 96h0m0s, replay 71h0m0s)", "window   168h0m0s", "1,209,600,000"}},
-		{[]string{"--window", "24h", "--redelivery", "23h", "--replay", "2h"}, report.ExitDifference, []string{"The window is too short", "25h0m0s after the first"}},
+		{[]string{"--window", "24h", "--redelivery", "23h", "--replay", "2h"}, report.ExitDifference, []string{"The window is too short", "25h0m0s after the original"}},
 	} {
 		stdout, stderr, code := onceline(t.Context(), append([]string{"size", "--rate", "2000"}, c.args...)...)
 		if code != c.code || stderr != "" {
