@@ -135,7 +135,7 @@ func TestStoreTimeoutIsNotReportedAsALoss(t *testing.T) {
 		target.Stores = []conformance.Store{{Kind: conformance.Call, Name: "slow",
 			Make: func(context.Context) (string, func() error, error) { return "", nil, nil },
 			Open: func(context.Context, string) (conformance.Guard, error) { return slowStore{}, nil }}}
-		if got, why := observed(t, target, boundary.EffectCallReplay); got != "" || !strings.Contains(why, "too slow") {
+		if got, why := observed(t, target, boundary.EffectCallReplay); got != "" || !strings.Contains(why, "still timed out") {
 			t.Errorf("%q: %s", got, why)
 		}
 	})

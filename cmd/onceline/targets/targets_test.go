@@ -141,7 +141,7 @@ func TestByURLChoosesTheTargetFromSchemeAndParameters(t *testing.T) {
 			t.Errorf("%q: %v", raw, err)
 			continue
 		}
-		if s := err.Error(); !strings.HasSuffix(s, "there are: amqp, amqps, kafka, nats, nats+tls, pubsub, rabbitmq, rabbitmq+tls, servicebus, sqs") || strings.Contains(s, "secret") {
+		if s := err.Error(); !strings.HasSuffix(s, "the schemes are: amqp, amqps, kafka, nats, nats+tls, pubsub, rabbitmq, rabbitmq+tls, servicebus, sqs") || strings.Contains(s, "secret") {
 			t.Errorf("%q: %v", raw, err)
 		}
 	}
