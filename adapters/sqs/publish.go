@@ -54,10 +54,10 @@ func (p *publisher) toTopic() bool { return p.q.URL == "" }
 
 // request sends one batch.
 func (p *publisher) request(ctx context.Context, entries []types.SendMessageBatchRequestEntry) (*awssqs.SendMessageBatchOutput, error) {
+	growStack()
 	if p.toTopic() {
 		return p.c.topics.publish(ctx, p.q.ARN, entries)
 	}
-	growStack()
 	return p.c.single.SendMessageBatch(ctx, &awssqs.SendMessageBatchInput{QueueUrl: &p.q.URL, Entries: entries})
 }
 
