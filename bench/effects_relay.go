@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"strconv"
 	"sync/atomic"
@@ -90,8 +91,11 @@ func (t *effectTrial) fillDelayed(ctx context.Context, first, n, keys int) error
 	if err := t.fillOutbox(ctx, first, originals, keys, time.Now().Add(72*time.Hour)); err != nil {
 		return err
 	}
-	_, err := t.pool.Exec(ctx, "INSERT INTO onceline_outbox ("+columns+") SELECT "+columns+
+	copied, err := t.pool.Exec(ctx, "INSERT INTO onceline_outbox ("+columns+") SELECT "+columns+
 		" FROM generate_series(1, $1::int) i JOIN onceline_outbox ON seq = i % 1000 + 1", n-originals)
+	if err == nil && copied.RowsAffected() != int64(n-originals) {
+		return fmt.Errorf("copied %d delayed rows instead of %d", copied.RowsAffected(), n-originals)
+	}
 	return err
 }
 
