@@ -126,7 +126,8 @@ func TestRelayFrozen(t *testing.T) {
 // readCounter adds up the outbox rows and index entries that its transactions read.
 type readCounter struct {
 	*pool
-	reads int64
+	reads  int64
+	blocks int64 // unlike reads, these show index entries that a scan inspects and rejects
 }
 
 type countedTx struct {
@@ -135,9 +136,11 @@ type countedTx struct {
 }
 
 func (tx countedTx) count(ctx context.Context, sign int64) error {
-	var n int64
-	err := tx.QueryRow(ctx, "SELECT sum(pg_stat_get_xact_tuples_returned(oid))::bigint FROM pg_class WHERE relname LIKE 'onceline_outbox%'").Scan(&n)
-	tx.c.reads += sign * n
+	var reads, blocks int64
+	err := tx.QueryRow(ctx, `SELECT sum(pg_stat_get_xact_tuples_returned(oid))::bigint, sum(pg_stat_get_xact_blocks_fetched(oid))::bigint
+		FROM pg_class WHERE relname LIKE 'onceline_outbox%'`).Scan(&reads, &blocks)
+	tx.c.reads += sign * reads
+	tx.c.blocks += sign * blocks
 	return err
 }
 
@@ -149,6 +152,17 @@ func (c *readCounter) BeginTx(ctx context.Context, o pgx.TxOptions) (pgx.Tx, err
 	counted := countedTx{tx, c}
 	return counted, counted.count(ctx, -1)
 }
+
+// QueryRow runs the query in a transaction, because only a transaction's reads can be counted.
+func (c *readCounter) QueryRow(ctx context.Context, query string, args ...any) pgx.Row {
+	return scanFunc(func(into ...any) error {
+		return pgx.BeginTxFunc(ctx, c, pgx.TxOptions{}, func(tx pgx.Tx) error { return tx.QueryRow(ctx, query, args...).Scan(into...) })
+	})
+}
+
+type scanFunc func(into ...any) error
+
+func (f scanFunc) Scan(into ...any) error { return f(into...) }
 
 func (tx countedTx) Commit(ctx context.Context) error {
 	return errors.Join(tx.count(ctx, 1), tx.Tx.Commit(ctx))

@@ -210,6 +210,28 @@ func TestRelayReads(t *testing.T) {
 			r.expect("first")
 		}
 	})
+	run("ProbeSkipsDelayedRows", func(r *relayRig) {
+		probeBlocks := func() int64 {
+			before := r.db.blocks
+			_, err := r.store.ProbeOutbox(r.Context(), "orders")
+			r.must(err)
+			return r.db.blocks - before
+		}
+		r.db.exec(r, "INSERT INTO "+r.table+` (topic, lane, hash, at, id, key, meta, body, due)
+			SELECT 'orders', i % 64, 1 + i % 1000, 1, 'i', 'k', '', repeat('b', 100)::bytea, 9e15 FROM generate_series(1, 20000) i`)
+		// These probes are planned without statistics. The ANALYZE then finds the table's size
+		// unchanged since the VACUUM, so the server keeps any cached plan.
+		r.db.exec(r, "VACUUM "+r.table)
+		for range 10 {
+			probeBlocks()
+		}
+		r.db.exec(r, "ANALYZE "+r.table)
+		r.expect()
+		r.add(broker.Message{})
+		if blocks := probeBlocks(); blocks == 0 || blocks > 30 {
+			r.Errorf("the probe reads %d blocks for one new row beside 20,000 delayed rows", blocks)
+		}
+	})
 	run("ProbeChangesWithEachCommit", func(r *relayRig) {
 		probe := func() int64 {
 			sum, err := r.store.ProbeOutbox(r.Context(), "orders")
