@@ -9,6 +9,7 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/onceline/onceline/adapters/internal/offsets"
 	"github.com/onceline/onceline/broker"
@@ -29,6 +30,7 @@ type channel struct {
 	// between calls of Receive. If the broker cancels that consumer, some of its
 	// deliveries are lost (RMQ-F-13), so the adapter closes the channel.
 	hasStandingConsumer atomic.Bool
+	requests            *semaphore.Weighted // see channel_request.go
 	closing             atomic.Bool
 	ended               chan struct{} // closed after the channel has closed and its epoch has ended
 	cause               error         // valid once ended is closed
@@ -64,7 +66,7 @@ type deliveryBatch struct {
 }
 
 func newChannel(s *session, ch *amqp.Channel) *channel {
-	c := &channel{s: s, ch: ch, epoch: new(driver.Epoch), ended: make(chan struct{})}
+	c := &channel{s: s, ch: ch, epoch: new(driver.Epoch), requests: semaphore.NewWeighted(allRequests), ended: make(chan struct{})}
 	closes := ch.NotifyClose(make(chan *amqp.Error, 1))
 	cancels := ch.NotifyCancel(make(chan string, 4))
 	watch := func() {
@@ -72,7 +74,9 @@ func newChannel(s *session, ch *amqp.Channel) *channel {
 		for range cancels { // until the channel ends
 			if c.hasStandingConsumer.Load() {
 				c.epoch.End()
-				_ = c.beginClose() // an error means that it is already closed
+				// The close may wait for a response that is behind further cancels, so this
+				// loop must go on. An error means that the channel is already closed.
+				s.client.tasks.Go(func() { _ = c.beginClose() })
 			}
 		}
 		e := <-closes
@@ -113,6 +117,8 @@ func (c *channel) beginClose() error {
 		return nil
 	}
 	defer c.s.watchdog()()
+	_ = c.requests.Acquire(context.Background(), allRequests) // fails only if its context ends
+	defer c.requests.Release(allRequests)
 	return c.ch.Close()
 }
 
@@ -183,7 +189,7 @@ func (c *channel) releaseExpired(now time.Time) {
 			case c.tags.settled(tag):
 			case over && c.markSettledLocked(&s.items[i]):
 				// An error means that the channel is gone, and so is the lease.
-				_ = c.ch.Nack(tag, false, true)
+				_ = c.nack(tag, false, true)
 			default:
 				left = true
 			}
@@ -200,7 +206,7 @@ func (c *channel) release(ds []inFlightDelivery) {
 	c.s.socket.cork()
 	for i := range ds {
 		if c.markSettledLocked(&ds[i]) {
-			if c.ch.Nack(ds[i].d.DeliveryTag, false, true) != nil {
+			if c.nack(ds[i].d.DeliveryTag, false, true) != nil {
 				break // the channel has closed, which requeues them
 			}
 		}

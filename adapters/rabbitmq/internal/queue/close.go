@@ -5,6 +5,8 @@ import (
 	"errors"
 	"time"
 
+	amqp "github.com/rabbitmq/amqp091-go"
+
 	"github.com/onceline/onceline/adapters/rabbitmq/internal/config"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/internal/sleep"
@@ -94,7 +96,11 @@ func (r *receiver) awaitSettles(ctx context.Context, c *channel) error {
 		until = time.Now().Add(time.Until(deadline) / 2)
 	}
 	for pause := time.Millisecond; ; pause = min(2*pause, 50*time.Millisecond) {
-		q, err := c.ch.QueueDeclarePassive(r.queue, true, false, false, false, nil)
+		var q amqp.Queue
+		err := c.request(func() (err error) {
+			q, err = c.ch.QueueDeclarePassive(r.queue, true, false, false, false, nil)
+			return err
+		})
 		if err != nil || q.Consumers == 0 || !time.Now().Before(until) || !sleep.For(ctx, min(pause, time.Until(until))) {
 			return err
 		}

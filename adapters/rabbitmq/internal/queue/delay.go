@@ -148,7 +148,7 @@ func (s *settleCall) nackAfterDelay(i int, x *inFlightDelivery) {
 		}
 		delete(c.timers, x)
 		if c.alive() && c.markSettledLocked(x) {
-			_ = c.ch.Reject(x.d.DeliveryTag, true) // on an error the channel has closed, which requeues it
+			_ = c.reject(x.d.DeliveryTag, true) // on an error the channel has closed, which requeues it
 		}
 	})
 	what.Outcome.State = broker.Pending

@@ -153,7 +153,7 @@ func (r *receiver) consumeAndCancel(ctx context.Context, c *channel, most int) (
 		return h
 	}
 	defer c.s.watchdog()()
-	if err := c.ch.Cancel(tag, false); err != nil {
+	if err := c.cancelConsumer(tag, false); err != nil {
 		_ = c.close() // otherwise the deliveries might never end
 		h.err = r.classifyChannelError(c, err)
 	}
@@ -176,7 +176,11 @@ func (c *channel) consume(queue, tag string, prefetch int, args amqp.Table) (<-c
 	}
 	defer c.s.watchdog()()
 	begin := time.Now()
-	in, err := c.ch.Consume(queue, tag, false, false, false, false, args)
+	var in <-chan amqp.Delivery
+	err := c.request(func() (err error) {
+		in, err = c.ch.Consume(queue, tag, false, false, false, false, args)
+		return err
+	})
 	return in, time.Since(begin), err
 }
 
@@ -186,7 +190,7 @@ func (c *channel) setQos(prefetch int) error {
 		return nil
 	}
 	defer c.s.watchdog()()
-	err := c.ch.Qos(prefetch, 0, false)
+	err := c.request(func() error { return c.ch.Qos(prefetch, 0, false) })
 	if err == nil {
 		c.qos = prefetch
 	}

@@ -267,9 +267,9 @@ func (f *flow) cancel(ks []*consumer) error {
 		full := k.fullLocked()
 		f.mu.Unlock()
 		if full {
-			errs[i] = f.c.ch.Cancel(k.tag, true)
+			errs[i] = f.c.cancelConsumer(k.tag, true)
 		} else {
-			calls.Go(func() { errs[i] = f.c.ch.Cancel(k.tag, false) })
+			calls.Go(func() { errs[i] = f.c.cancelConsumer(k.tag, false) })
 		}
 		f.c.mu.Unlock()
 	}

@@ -269,7 +269,7 @@ func (s *settleCall) writeFrames(ctx context.Context) {
 			if err == nil {
 				// Use basic.reject, because from 4.3 on it counts as a failed delivery,
 				// and basic.nack doesn't (RMQ-F-15).
-				err = c.ch.Reject(op.Token.Tag, st.frame == requeue)
+				err = c.reject(op.Token.Tag, st.frame == requeue)
 				c.frames.add(c.granted)
 			}
 		}
@@ -310,14 +310,14 @@ func (c *channel) writeAcksLocked(acks []uint64) error {
 	}
 	if n > 0 {
 		c.frames.add(c.granted)
-		if err := c.ch.Ack(top, n > 1); err != nil {
+		if err := c.ack(top, n > 1); err != nil {
 			return err
 		}
 	}
 	for _, tag := range acks {
 		if tag > c.tags.low {
 			c.frames.add(c.granted)
-			if err := c.ch.Ack(tag, false); err != nil {
+			if err := c.ack(tag, false); err != nil {
 				return err
 			}
 		}
