@@ -36,10 +36,6 @@ func (c *channel) sendSettle(write func() error) error {
 	return write()
 }
 
-func (c *channel) ack(tag uint64, multiple bool) error {
-	return c.sendSettle(func() error { return c.ch.Ack(tag, multiple) })
-}
-
 func (c *channel) nack(tag uint64, multiple, requeue bool) error {
 	return c.sendSettle(func() error { return c.ch.Nack(tag, multiple, requeue) })
 }

@@ -246,7 +246,12 @@ func (s *settleCall) writeFrames(ctx context.Context) {
 	}
 	c.lockForSettles(ctx)
 	defer c.mu.Unlock()
-	alive := c.alive()
+	// Exclude a close for the whole batch. Otherwise frames that were sent before the close
+	// would be reported as lost.
+	alive := c.alive() && c.requests.TryAcquire(1)
+	if alive {
+		defer c.requests.Release(1)
+	}
 	c.s.socket.cork()
 	var err error
 	for _, st := range s.steps {
@@ -269,7 +274,7 @@ func (s *settleCall) writeFrames(ctx context.Context) {
 			if err == nil {
 				// Use basic.reject, because from 4.3 on it counts as a failed delivery,
 				// and basic.nack doesn't (RMQ-F-15).
-				err = c.reject(op.Token.Tag, st.frame == requeue)
+				err = c.ch.Reject(op.Token.Tag, st.frame == requeue)
 				c.frames.add(c.granted)
 			}
 		}
@@ -310,14 +315,14 @@ func (c *channel) writeAcksLocked(acks []uint64) error {
 	}
 	if n > 0 {
 		c.frames.add(c.granted)
-		if err := c.ack(top, n > 1); err != nil {
+		if err := c.ch.Ack(top, n > 1); err != nil {
 			return err
 		}
 	}
 	for _, tag := range acks {
 		if tag > c.tags.low {
 			c.frames.add(c.granted)
-			if err := c.ack(tag, false); err != nil {
+			if err := c.ch.Ack(tag, false); err != nil {
 				return err
 			}
 		}
