@@ -36,7 +36,7 @@ func TestTemplate(t *testing.T) {
 
 	kept := c.template(program, nil)
 	must(os.WriteFile(filepath.Join(used, "mine"), nil, 0o600))
-	must(kept.createDataDir(used, nil, func() error { return errors.New("a folder in use is made anew") }))
+	must(kept.createDataDir(used, nil, func() error { return errors.New("a data directory in use was initialized again") }))
 	_, err := os.Stat(filepath.Join(used, "mine"))
 	must(err)
 
