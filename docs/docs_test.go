@@ -39,6 +39,7 @@ func TestFactsAreMeasured(t *testing.T) {
 		"NATS-F-601": "describes a race that no test provokes on purpose",
 		"RMQ-F-452":  "has not been run yet; the adapter avoids the case",
 		"RMQ-F-701":  "has not been run yet; the adapter only distrusts the counts",
+		"RMQ-F-704":  "is about releases that the tests can't install",
 		"RMS-F-21":   "has not been run yet; only the emulator relies on it",
 		"RMS-F-22":   "has not been run yet; only the emulator relies on it",
 	}

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/onceline/onceline/adapters/internal/offsets"
 	"github.com/onceline/onceline/broker"
@@ -19,8 +18,7 @@ import (
 // channel is a receiver's AMQP channel. Delivery tags belong to a channel
 // (RMQ-F-11), so its deliveries can't be settled after it closes.
 type channel struct {
-	s     *session
-	ch    *amqp.Channel
+	*guardedChannel
 	epoch *driver.Epoch
 	qos   int
 	flow  *flow // the channel's most recent flow; guarded by the receiver's token
@@ -30,8 +28,6 @@ type channel struct {
 	// between calls of Receive. If the broker cancels that consumer, some of its
 	// deliveries are lost (RMQ-F-13), so the adapter closes the channel.
 	hasStandingConsumer atomic.Bool
-	requests            *semaphore.Weighted // see channel_request.go
-	closing             atomic.Bool
 	ended               chan struct{} // closed after the channel has closed and its epoch has ended
 	cause               error         // valid once ended is closed
 
@@ -66,7 +62,7 @@ type deliveryBatch struct {
 }
 
 func newChannel(s *session, ch *amqp.Channel) *channel {
-	c := &channel{s: s, ch: ch, epoch: new(driver.Epoch), requests: semaphore.NewWeighted(allRequests), ended: make(chan struct{})}
+	c := &channel{guardedChannel: newGuardedChannel(s, ch), epoch: new(driver.Epoch), ended: make(chan struct{})}
 	closes := ch.NotifyClose(make(chan *amqp.Error, 1))
 	cancels := ch.NotifyCancel(make(chan string, 4))
 	watch := func() {
@@ -100,8 +96,6 @@ func newChannel(s *session, ch *amqp.Channel) *channel {
 	return c
 }
 
-func (c *channel) alive() bool { return !c.ch.IsClosed() }
-
 // close closes the channel, which requeues its unsettled deliveries, and waits
 // until it has closed.
 func (c *channel) close() error {
@@ -110,16 +104,16 @@ func (c *channel) close() error {
 	return err
 }
 
-// beginClose closes the channel, unless a close has already begun. A second Close in the SDK
-// would block until the node responds to the first.
+// beginClose closes the channel, unless a close has already begun.
 func (c *channel) beginClose() error {
-	if c.closing.Swap(true) {
-		return nil
-	}
-	defer c.s.watchdog()()
-	_ = c.requests.Acquire(context.Background(), allRequests) // fails only if its context ends
-	defer c.requests.Release(allRequests)
-	return c.ch.Close()
+	return c.closeAfter(func() {
+		// On the application's connection, the SDK may respond to basic.cancel (see
+		// newSession). A round trip lets it respond to the cancels in transit before the
+		// close is sent. An error means that the channel is already closed.
+		if c.s.client.foreign {
+			_ = c.ch.Qos(0, 0, false)
+		}
+	})
 }
 
 // trackBatch records the deliveries of a Receive. It returns false if the channel has closed

@@ -79,8 +79,7 @@ func (f *flight) keysLeft() bool {
 // messages get the verdict Unknown, although the SDK reports them as nacked
 // (RMQ-F-08).
 type confirmer struct {
-	s  *session
-	ch *amqp.Channel
+	*guardedChannel
 
 	mu      sync.Mutex
 	flights []*flight // in the order of their start; guarded by mu
@@ -91,7 +90,7 @@ type confirmer struct {
 }
 
 func newConfirmer(s *session, ch *amqp.Channel) *confirmer {
-	c := &confirmer{s: s, ch: ch, barrier: make(chan struct{}), ended: make(chan struct{})}
+	c := &confirmer{guardedChannel: newGuardedChannel(s, ch), barrier: make(chan struct{}), ended: make(chan struct{})}
 	returns := ch.NotifyReturn(make(chan amqp.Return))
 	closes := ch.NotifyClose(make(chan *amqp.Error, 1))
 	if watchReturns := func() { c.watchReturns(returns, closes) }; !s.client.tasks.Go(watchReturns) {
@@ -168,14 +167,15 @@ func (c *confirmer) removeFlight(f *flight) {
 	c.mu.Unlock()
 }
 
-// alive reports whether the channel can still be used.
-func (c *confirmer) alive() bool { return !c.ch.IsClosed() }
-
 // publishChunk is how many messages are sent between two checks of the context.
 const publishChunk = 128
 
 // send sends the next n messages. An error ends the flight.
 func (c *confirmer) send(f *flight, n int) (err error) {
+	if !c.senders.TryAcquire(1) { // the sender is shutting down
+		return broker.ErrClosed
+	}
+	defer c.senders.Release(1)
 	from, to := f.sent, f.sent+n
 	// Mark the whole chunk as in flight first, because a basic.return may arrive
 	// while the rest is still being sent.

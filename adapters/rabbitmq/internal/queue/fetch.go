@@ -153,7 +153,7 @@ func (r *receiver) consumeAndCancel(ctx context.Context, c *channel, most int) (
 		return h
 	}
 	defer c.s.watchdog()()
-	if err := c.cancelConsumer(tag, false); err != nil {
+	if err := c.cancelConsumer(tag); err != nil {
 		_ = c.close() // otherwise the deliveries might never end
 		h.err = r.classifyChannelError(c, err)
 	}

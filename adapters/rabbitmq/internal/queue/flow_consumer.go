@@ -267,9 +267,9 @@ func (f *flow) cancel(ks []*consumer) error {
 		full := k.fullLocked()
 		f.mu.Unlock()
 		if full {
-			errs[i] = f.c.cancelConsumer(k.tag, true)
+			errs[i] = f.c.trySend(func() error { return f.c.ch.Cancel(k.tag, true) })
 		} else {
-			calls.Go(func() { errs[i] = f.c.cancelConsumer(k.tag, false) })
+			calls.Go(func() { errs[i] = f.c.cancelConsumer(k.tag) })
 		}
 		f.c.mu.Unlock()
 	}

@@ -41,13 +41,13 @@ func (s *queueScan) fetch(ctx context.Context) (batch []amqp.Delivery, err error
 
 // get appends the queue's next message to batch, and returns how many more are ready.
 func (s *queueScan) get(ctx context.Context, batch []amqp.Delivery) ([]amqp.Delivery, int, error) {
-	d, err := callAsync(ctx, s.c.consume, func() (*amqp.Delivery, error) {
+	d, err := callInOrder(ctx, s, func() (*amqp.Delivery, error) {
 		d, ok, err := s.ch.Get(s.entity.Subscription, false)
 		if !ok {
 			return nil, err
 		}
 		return &d, err
-	}, nil)
+	})
 	if d == nil {
 		return batch, 0, err
 	}
@@ -58,12 +58,12 @@ func (s *queueScan) get(ctx context.Context, batch []amqp.Delivery) ([]amqp.Deli
 // prefetch count, it is not cancelled yet, and its tag is stored in s.consumer.
 func (s *queueScan) consume(ctx context.Context, batch []amqp.Delivery, want int) ([]amqp.Delivery, error) {
 	tag, prefetch := "onceline-scan-"+strconv.Itoa(s.batches), want-len(batch)
-	in, err := callAsync(ctx, s.c.consume, func() (<-chan amqp.Delivery, error) {
+	in, err := callInOrder(ctx, s, func() (<-chan amqp.Delivery, error) {
 		if err := s.ch.Qos(prefetch, 0, false); err != nil {
 			return nil, err
 		}
 		return s.ch.Consume(s.entity.Subscription, tag, false, false, false, false, nil)
-	}, nil)
+	})
 	if err != nil {
 		return batch, err
 	}

@@ -57,9 +57,10 @@ type queueScan struct {
 	id        string
 	begun     time.Time
 	ch        *amqp.Channel
-	left      int // messages that were in the queue at the start, and haven't been fetched
-	kept      int // visited messages that stay
-	held      int // deliveries that aren't acked
+	lastCall  chan struct{} // closed when the latest call on ch has returned; nil before the first
+	left      int           // messages that were in the queue at the start, and haven't been fetched
+	kept      int           // visited messages that stay
+	held      int           // deliveries that aren't acked
 	batches   int
 	batchSize int
 	consumer  string   // the tag of the consumer that the current batch fills; "" if there is none
@@ -341,8 +342,23 @@ func (s *queueScan) awaitConsumers(ctx context.Context, n int, wait time.Duratio
 	}
 }
 
-// call runs f, which uses the scan's channel, and waits for it until ctx ends.
+// call is like callInOrder, for a function without a result.
 func (s *queueScan) call(ctx context.Context, f func() error) error {
-	_, err := callAsync(ctx, s.c.consume, func() (struct{}, error) { return struct{}{}, f() }, nil)
+	_, err := callInOrder(ctx, s, func() (struct{}, error) { return struct{}{}, f() })
 	return err
+}
+
+// callInOrder runs f, which uses the scan's channel, and waits for it until ctx ends. A call
+// continues after ctx has ended, so f starts only when the previous call has returned.
+// Otherwise a frame could follow the channel's close (RMQ-F-703).
+func callInOrder[T any](ctx context.Context, s *queueScan, f func() (T, error)) (T, error) {
+	previous, done := s.lastCall, make(chan struct{})
+	s.lastCall = done
+	return callAsync(ctx, s.c.consume, func() (T, error) {
+		defer close(done)
+		if previous != nil {
+			<-previous
+		}
+		return f()
+	}, nil)
 }

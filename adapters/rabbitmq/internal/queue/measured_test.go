@@ -23,6 +23,7 @@ func TestMeasured(t *testing.T) {
 		"RMQ-F-05": oneQueueRefuses, "RMQ-F-08": closedLooksNacked, "RMQ-F-09": ackIsWritten,
 		"RMQ-F-11": oldAckTakesANewMessage, "RMQ-F-15": nackCounts, "RMQ-F-16": firstHasNoCount,
 		"RMQ-F-28": delayByExpiry, "RMQ-F-29": confirmsBeginAgain, "RMQ-F-161": headersAreATable,
+		"RMQ-F-703": frameAfterCloseEndsConnection,
 	} {
 		t.Run(fact, func(t *testing.T) { ask(t, m) })
 	}

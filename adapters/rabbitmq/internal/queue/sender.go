@@ -126,7 +126,7 @@ func (sn *sender) reopen(o *opening) {
 	sn.mu.Unlock()
 	close(o.done)
 	if o.err == nil && shut {
-		_ = o.c.ch.Close() // bounded by the connection's end
+		_ = o.c.closeAfter(nil) // bounded by the connection's end
 	}
 }
 
@@ -155,7 +155,7 @@ func (sn *sender) open(ctx context.Context) (*confirmer, error) {
 			return nil, err
 		}
 		return newConfirmer(s, ch), nil
-	}, func(c *confirmer) { _ = c.ch.Close() })
+	}, func(c *confirmer) { _ = c.closeAfter(nil) })
 	if err != nil {
 		return nil, err
 	}
@@ -413,7 +413,7 @@ func (sn *sender) shutdown(ctx context.Context) error {
 	if c == nil || !c.alive() {
 		return nil
 	}
-	_, err := callAsync(ctx, sn.client, func() (struct{}, error) { return struct{}{}, c.ch.Close() }, nil)
+	_, err := callAsync(ctx, sn.client, func() (struct{}, error) { return struct{}{}, c.closeAfter(nil) }, nil)
 	if err != nil && !errors.Is(err, amqp.ErrClosed) {
 		return broker.Errorf(broker.ErrUnavailable, err, "close %s", sn.what)
 	}

@@ -39,6 +39,11 @@ func newSession(l *client, c *amqp.Connection, w *socket) *session {
 	// no longer read would block the SDK's reader.
 	if !l.foreign {
 		s.blocks = c.NotifyBlocked(make(chan amqp.Blocking, 8))
+		// With this capability, the SDK's reader responds to each basic.cancel, even after
+		// the channel's close (RMQ-F-703). The response is optional (RMQ-F-704). On
+		// the application's connection, the reader may already be using the table.
+		capabilities, _ := c.Properties["capabilities"].(amqp.Table)
+		delete(capabilities, "accept_consumer_cancel_ok")
 	}
 	return s
 }

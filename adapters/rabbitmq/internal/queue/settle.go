@@ -248,9 +248,9 @@ func (s *settleCall) writeFrames(ctx context.Context) {
 	defer c.mu.Unlock()
 	// Exclude a close for the whole batch. Otherwise frames that were sent before the close
 	// would be reported as lost.
-	alive := c.alive() && c.requests.TryAcquire(1)
+	alive := c.alive() && c.senders.TryAcquire(1)
 	if alive {
-		defer c.requests.Release(1)
+		defer c.senders.Release(1)
 	}
 	c.s.socket.cork()
 	var err error

@@ -204,7 +204,7 @@ func (x *transaction) Commit(ctx context.Context) broker.Outcome {
 	if err != nil {
 		return x.notSent(err)
 	}
-	return x.commitOnChannel(ctx, s, ch, func() error { return nil })
+	return x.commitOnChannel(ctx, newGuardedChannel(s, ch), func() error { return nil })
 }
 
 // commitOnReceiverChannel commits on the receiver's channel, after any Receive that is using it.
@@ -216,7 +216,7 @@ func (x *transaction) commitOnReceiverChannel(ctx context.Context, c *channel) b
 		return x.notSent(context.Cause(ctx))
 	}
 	consumers := c.flow.detach()
-	return x.commitOnChannel(ctx, c.s, c.ch, func() error {
+	return x.commitOnChannel(ctx, c.guardedChannel, func() error {
 		for _, k := range consumers { // otherwise the acks would fetch messages that the close then requeues
 			if err := c.ch.Cancel(k.tag, false); err != nil {
 				return err
@@ -246,33 +246,15 @@ type errNotCommitted struct{ error }
 func (e errNotCommitted) Unwrap() error { return e.error }
 
 // commitOnChannel commits on one channel and then closes it, which ends tx mode and rolls back
-// after a failure.
-func (x *transaction) commitOnChannel(ctx context.Context, s *session, ch *amqp.Channel, ack func() error) broker.Outcome {
-	lost, err := callAsync(ctx, s.client, func() (int, error) {
-		defer func() { _ = ch.Close() }() // an error means that it is already closed
-		returns := ch.NotifyReturn(make(chan amqp.Return, len(x.out)+1))
-		if err := ch.Tx(); err != nil {
-			return 0, errNotCommitted{err}
-		}
-		for i := range x.out {
-			o := &x.out[i]
-			if err := ch.PublishWithContext(context.WithoutCancel(ctx), o.to.exchange, o.to.key, true, false, o.msg); err != nil {
-				return 0, errNotCommitted{err}
-			}
-		}
-		if err := ack(); err != nil {
-			return 0, errNotCommitted{err}
-		}
-		if err := ch.TxCommit(); err != nil {
-			return 0, err
-		}
-		if x.r != nil {
-			// Make a round trip to the queue before closing the channel. A quorum
-			// queue can lose acks that are directly followed by the channel's close
-			// (RMQ-F-41).
-			_, _ = ch.QueueDeclarePassive(x.r.queue, true, false, false, false, nil)
-		}
-		return len(returns), nil
+// after a failure. The commit has the channel to itself, because another goroutine's settle
+// would become part of the transaction.
+func (x *transaction) commitOnChannel(ctx context.Context, c *guardedChannel, ack func() error) broker.Outcome {
+	lost, err := callAsync(ctx, c.s.client, func() (lost int, err error) {
+		// This error remains if another close has begun. An error of the close itself doesn't
+		// change the outcome.
+		err = errNotCommitted{errChannelClosed}
+		_ = c.closeAfter(func() { lost, err = x.sendCommit(c.ch, ack) })
+		return lost, err
 	}, nil)
 	x.end()
 	var before errNotCommitted
@@ -289,6 +271,33 @@ func (x *transaction) commitOnChannel(ctx context.Context, s *session, ch *amqp.
 		return broker.Outcome{State: broker.Confirmed, Err: broker.Errorf(broker.ErrUnroutable, errNoQueue, "commit on %s: the transaction is committed, but %d of its messages reached no queue and were lost", x.t.id, lost)}
 	}
 	return broker.Outcome{State: broker.Confirmed}
+}
+
+// sendCommit sends the transaction, and returns how many of its messages reached no queue.
+func (x *transaction) sendCommit(ch *amqp.Channel, ack func() error) (lost int, err error) {
+	returns := ch.NotifyReturn(make(chan amqp.Return, len(x.out)+1))
+	if err := ch.Tx(); err != nil {
+		return 0, errNotCommitted{err}
+	}
+	for i := range x.out {
+		o := &x.out[i]
+		if err := ch.Publish(o.to.exchange, o.to.key, true, false, o.msg); err != nil {
+			return 0, errNotCommitted{err}
+		}
+	}
+	if err := ack(); err != nil {
+		return 0, errNotCommitted{err}
+	}
+	if err := ch.TxCommit(); err != nil {
+		return 0, err
+	}
+	if x.r != nil {
+		// Make a round trip to the queue before closing the channel. A quorum
+		// queue can lose acks that are directly followed by the channel's close
+		// (RMQ-F-41).
+		_, _ = ch.QueueDeclarePassive(x.r.queue, true, false, false, false, nil)
+	}
+	return len(returns), nil
 }
 
 var _ driver.Transacting = (*conn)(nil)
