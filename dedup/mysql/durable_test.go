@@ -13,10 +13,18 @@ import (
 	"github.com/onceline/onceline/dedup/mysql"
 )
 
-// flushing has the server flush commits before it answers, or not: what it does with a
-// commit between showing and flushing it is made to last, until another is flushed.
+// flushing turns the flush at commit on or off. With it off, a commit stays visible but not
+// durable until a later commit is flushed, which prolongs the gap that MY-F-390 describes. A server
+// with a binary log has no such gap, and the store relies on that, so its settings stay unchanged.
 func flushing(t *testing.T, db *sql.DB, on bool) {
 	t.Helper()
+	var binaryLog bool
+	if err := db.QueryRowContext(t.Context(), "SELECT @@global.log_bin").Scan(&binaryLog); err != nil {
+		t.Fatal(err)
+	}
+	if binaryLog {
+		return
+	}
 	n := 0
 	if on {
 		n = 1
@@ -24,9 +32,8 @@ func flushing(t *testing.T, db *sql.DB, on bool) {
 	exec(t, db, "SET GLOBAL innodb_flush_log_at_timeout = 2700", fmt.Sprintf("SET GLOBAL innodb_flush_log_at_trx_commit = %d", n))
 }
 
-// TestCopyOutlivesCrash: a copy isn't told to be one as long as a crash could take the
-// commit back that it rests on, with the effect, although it can be seen already (MY-F-390):
-// its message would be acked, and the effect lost.
+// A message is reported as a duplicate only after its marker is durable (MY-F-390). Otherwise the
+// message would be acked, and a crash would undo its effect.
 func TestCopyOutlivesCrash(t *testing.T) {
 	server := start(t)
 	db := newDatabase(t, server, connect(t, server, ""))
@@ -76,9 +83,8 @@ func TestCopyOutlivesCrash(t *testing.T) {
 	}
 }
 
-// TestNoMessageOfNothing: no message is sent of a transaction that a crash can take back,
-// although its rows can be seen already.
-func TestNoMessageOfNothing(t *testing.T) {
+// The relay sends no message of a transaction that is visible but that a crash can still undo.
+func TestRelaySendsOnlyDurableRows(t *testing.T) {
 	server := start(t)
 	db := newDatabase(t, server, connect(t, server, ""))
 	s := open(t, db, mysql.Options{})
