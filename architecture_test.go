@@ -165,7 +165,7 @@ func TestOneAdapterOneSDK(t *testing.T) {
 }
 
 // "go mod tidy" also downloads the imports of each dependency's tests. So neither the
-// quickstart nor those tests may need another broker's SDK.
+// quickstart nor those tests may need another broker's SDK, or OpenTelemetry.
 func TestQuickstartNeedsOnlyNATS(t *testing.T) {
 	args := []string{"-test"}
 	for _, d := range list(t, "./examples/quickstart")[0].Deps {
@@ -175,7 +175,7 @@ func TestQuickstartNeedsOnlyNATS(t *testing.T) {
 	}
 	for _, p := range list(t, args...) {
 		for _, d := range p.Deps {
-			for _, heavy := range []string{"github.com/twmb/", "github.com/aws/", "github.com/Azure/", "github.com/rabbitmq/", "google.golang.org/"} {
+			for _, heavy := range []string{"github.com/twmb/", "github.com/aws/", "github.com/Azure/", "github.com/rabbitmq/", "google.golang.org/", "go.opentelemetry.io/"} {
 				if strings.HasPrefix(d, heavy) {
 					t.Fatalf("%s needs %s", p.ImportPath, d)
 				}

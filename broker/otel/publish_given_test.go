@@ -1,4 +1,4 @@
-package broker_test
+package otel_test
 
 import (
 	"context"
@@ -8,7 +8,7 @@ import (
 	"github.com/onceline/onceline/broker/otel"
 )
 
-// takesGiven counts how it is given messages.
+// takesGiven counts the messages that it receives through Publish and through PublishGiven.
 type takesGiven struct {
 	broker.Publisher
 	kept, given int
@@ -35,8 +35,8 @@ func storedAll(n int) []broker.Receipt {
 	return rs
 }
 
-// A Batcher gives its messages away, and wrappers beneath it pass that on; who calls
-// a wrapper's Publish keeps them.
+// A Batcher hands its messages over with PublishGiven, and wrappers pass that call on. The caller
+// of a wrapper's Publish keeps ownership of its messages.
 func TestBatcherGivesAway(t *testing.T) {
 	t.Parallel()
 	telemetry, err := otel.New("fake")
