@@ -189,7 +189,7 @@ func Open(ctx context.Context, rawURL string) (Conn, error) {
 	u, err := parseURL(rawURL)
 	if err != nil || Spilled(u) {
 		// Omit the cause, because it contains the URL and its secrets.
-		return nil, fmt.Errorf("open: %w: not a URL (percent-encode / ? # and %% in a password or key, and @ in a path or parameter; separate hosts with commas; put IPv6 addresses in brackets)", ErrInvalid)
+		return nil, fmt.Errorf("open: %w: not a URL (want SCHEME://HOST:PORT, with a numeric port; percent-encode / ? # and %% in a password or key, and @ in a path or parameter; separate hosts with commas; put IPv6 addresses in brackets)", ErrInvalid)
 	}
 	openers.RLock()
 	open := openers.m[u.Scheme]

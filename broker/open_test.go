@@ -148,7 +148,7 @@ func FuzzOpen(f *testing.F) {
 			t.Errorf("%v", err)
 		}
 		// What it may say is fixed but for the scheme.
-		known := "open: invalid: not a URL (percent-encode / ? # and % in a password or key, and @ in a path or parameter; separate hosts with commas; put IPv6 addresses in brackets)"
+		known := "open: invalid: not a URL (want SCHEME://HOST:PORT, with a numeric port; percent-encode / ? # and % in a password or key, and @ in a path or parameter; separate hosts with commas; put IPv6 addresses in brackets)"
 		unknown := "open: invalid: no adapter for scheme "
 		if msg := err.Error(); msg != known && !strings.HasPrefix(msg, unknown) {
 			t.Errorf("%q", msg)
