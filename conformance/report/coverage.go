@@ -69,7 +69,10 @@ type Statement struct {
 	Verdict Verdict `json:"verdict,omitempty"`
 }
 
-const notTested = "not tested"
+const (
+	notTested        = "not tested"
+	testedOnEmulator = "emulator"
+)
 
 // parties lists a message's stops in order. Hop i+1 leads from parties[i] to parties[i+1].
 var parties = [...]string{"producer", "broker", "consumer", "effect"}
@@ -142,7 +145,7 @@ func DeclaredCoverage(mode string, b boundary.Boundary) Coverage {
 	t := Target{Name: mode, Broker: b.Broker, WindowSeconds: DefaultWindow(b).Seconds()}
 	for id, e := range b.Entries {
 		if e.Declared != boundary.NotApplicable {
-			t.Findings = append(t.Findings, Finding{Claim: string(id), Observed: string(e.Declared), Documented: string(e.Documented), Verdict: Equal})
+			t.Findings = append(t.Findings, Finding{Claim: string(id), Observed: string(e.Declared), Documented: string(e.Documented), By: Cause(e.By), Verdict: Equal})
 		}
 	}
 	c := t.coverage()
@@ -196,7 +199,7 @@ func (t *Target) testedOn() string {
 	case t.Error != "" && len(t.Findings) == 0:
 		return "not reached"
 	case !t.Real:
-		return "emulator"
+		return testedOnEmulator
 	case t.Kind == KindCloud:
 		return "cloud service"
 	}

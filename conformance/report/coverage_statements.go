@@ -93,8 +93,8 @@ func (a *answers) lateAck() Statement {
 // uses the broker can keep the probe from sending a late ack at all.
 func (a *answers) vendorLateAck() Statement {
 	f := a.find(boundary.VendorSettleStale)
-	if f.Documented == string(boundary.TakesEffect) {
-		return lateAckStatement(boundary.VendorSettleStale, boundary.TakesEffect)
+	if f.Documented == string(boundary.TakesEffect) && f.Observed != f.Documented {
+		return statement(boundary.VendorSettleStale, MayLose, "can take effect, as documented")
 	}
 	return lateAckStatement(boundary.VendorSettleStale, boundary.Answer(f.Observed))
 }
@@ -106,7 +106,7 @@ func lateAckStatement(claim boundary.Claim, answer boundary.Answer) Statement {
 	case boundary.ClaimedDone:
 		return statement(claim, MayDuplicate, "silently ignored")
 	case boundary.TakesEffect:
-		return statement(claim, MayLose, "takes effect")
+		return statement(claim, MayLose, "can take effect")
 	}
 	return statement(claim, Untested, notTested)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/conformance/report"
 )
 
@@ -50,8 +51,8 @@ func TestCoverageFollowsObservedAnswers(t *testing.T) {
 		{"publish.ack.durable=lost", "| ✗ lost on broker crash |", "producer", "no store prevents it"},
 		{"publish.dedup.lost-request=lost", "| ✗ lost |", "producer", "no store prevents it"},
 		{"settle.answer=sent settle.final= settle.durable=", "| ⚠ if ack is lost |", "broker", "an inbox"},
-		{"settle.stale=takes-effect", "with fence: ✗ takes effect", "broker", "no store prevents it"},
-		{"vendor.settle.stale=takes-effect", "| ✗ takes effect |", "broker", "an inbox"},
+		{"settle.stale=takes-effect", "with fence: ✗ can take effect", "broker", "no store prevents it"},
+		{"vendor.settle.stale=takes-effect", "| ✗ can take effect |", "broker", "an inbox"},
 		{"vendor.settle.stale=takes-effect", "with fence: ✓ refused", "broker", "an inbox"},
 		{"settle.durable=redelivered", "| ⚠ on broker crash |", "broker", "an inbox"},
 		{"settle.final=redelivered", "| ⚠ yes |", "broker", "an inbox"},
@@ -100,8 +101,28 @@ func TestCoverageHeedsTheVendorAndIgnoresFailedProbes(t *testing.T) {
 		}
 	}
 	if c := summarised(target).Coverage[0]; c.AfterAck.Risk != report.MayDuplicate || c.VendorLateAck.Risk != report.MayLose || c.LateAck.Risk != report.Untested ||
-		c.ReadProcessWrite.Text != "not in the Go SDK" {
+		c.VendorLateAck.Text != "can take effect, as documented" || c.ReadProcessWrite.Text != "not in the Go SDK" {
 		t.Errorf("%+v", c)
+	}
+}
+
+func TestDeclaredCoverageBlamesTheSDKForAMissingTransaction(t *testing.T) {
+	b := boundary.Boundary{Entries: map[boundary.Claim]boundary.Entry{
+		boundary.TxnScope: {Declared: boundary.Unsupported, Documented: boundary.PublishesAndSettles, By: boundary.ByAdapter},
+	}}
+	if got := report.DeclaredCoverage("mode", b).ReadProcessWrite.Text; got != "not in the Go SDK" {
+		t.Errorf("read-process-write is %q", got)
+	}
+}
+
+func TestCoverageWarnsOnlyOfEmulators(t *testing.T) {
+	for _, isReal := range []bool{false, true} {
+		target := observed("mode")
+		target.Real = isReal
+		table := render(t, report.WriteCoverageTable, summarised(target))
+		if strings.Contains(table, "Emulators prove nothing") == isReal {
+			t.Errorf("real server: %v:\n%s", isReal, table)
+		}
 	}
 }
 

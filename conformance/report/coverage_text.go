@@ -70,7 +70,11 @@ func coverageLegend(rows []Coverage) string {
 			legend += ", " + v.Symbol() + " " + v.Words()
 		}
 	}
-	return legend + ". " + coverageTerms
+	legend += ". " + coverageTerms
+	if slices.ContainsFunc(rows, func(c Coverage) bool { return c.TestedOn == testedOnEmulator }) {
+		return "Emulators prove nothing about the real services. " + legend
+	}
+	return legend
 }
 
 // WriteCoverageTable writes where exactly-once ends as one Markdown table with a row per
