@@ -110,7 +110,7 @@ func (h *handling) checkID(d *broker.Delivery, k Key) {
 	if m.ID = k.ID; k.hasAliases() && k.origin.Content != "" {
 		m.ID = k.origin.DedupID // the ID that the producer chose
 	}
-	if says := h.ids.look(&m); says != "" {
+	if says := h.ids.checkMessage(&m); says != "" {
 		h.stats.suspectIDs.Add(1)
 		if h.ids.due(time.Now()) {
 			h.warn(says)

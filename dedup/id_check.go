@@ -51,11 +51,11 @@ func NewIDCheck(n int) *IDCheck {
 //     producer set one).
 //
 // An empty body is never suspicious.
-func (c *IDCheck) Look(m *broker.Message) string { return c.look(m, true) }
+func (c *IDCheck) Look(m *broker.Message) string { return c.checkMessage(m, true) }
 
-// look is Look, but compares the ID with the body's hashes only if hashes is set, because
-// hashing a large body is expensive.
-func (c *IDCheck) look(m *broker.Message, hashes bool) string {
+// checkMessage is Look, but compares the ID with the body's hashes only if hashes is set,
+// because hashing a large body is expensive.
+func (c *IDCheck) checkMessage(m *broker.Message, hashes bool) string {
 	if len(m.Body) == 0 {
 		return ""
 	}
@@ -119,10 +119,10 @@ const (
 	idSampled = 100
 )
 
-func (w *idWatch) look(m *broker.Message) string {
+func (w *idWatch) checkMessage(m *broker.Message) string {
 	w.once.Do(func() { w.check = NewIDCheck(idWatched) })
 	n := w.seen.Add(1)
-	return w.check.look(m, n <= idWatched || n%idSampled == 0)
+	return w.check.checkMessage(m, n <= idWatched || n%idSampled == 0)
 }
 
 // warnEvery is the time between two warnings about IDs.

@@ -160,9 +160,9 @@ const (
 	response              // after a Receive has leased messages
 )
 
-// strike returns the oldest fault that matches a request, and counts the hit. A fault's Match
-// may equal either name or topic. strike returns nil if no fault matches.
-func (fs *faults) strike(op Op, at point, name, topic string) *Injection {
+// matchRequest returns the oldest fault that matches a request, and counts the hit. A fault's
+// Match may equal either name or topic. matchRequest returns nil if no fault matches.
+func (fs *faults) matchRequest(op Op, at point, name, topic string) *Injection {
 	if fs.count.Load() == 0 {
 		return nil
 	}

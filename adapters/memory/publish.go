@@ -30,7 +30,7 @@ func (p *publisher) As(target any) bool { return p.c.b.as(target) }
 
 // Publish stores all messages in one step.
 func (p *publisher) Publish(ctx context.Context, msgs []broker.Message, receipts []broker.Receipt) {
-	if i := p.c.b.faults.strike(Publish, request, p.name, ""); i != nil {
+	if i := p.c.b.faults.matchRequest(Publish, request, p.name, ""); i != nil {
 		p.struck(ctx, i, msgs, receipts)
 		return
 	}

@@ -71,7 +71,7 @@ func (r *receiver) request(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		i := r.c.b.faults.strike(Receive, request, r.name, topicOf(r.name))
+		i := r.c.b.faults.matchRequest(Receive, request, r.name, topicOf(r.name))
 		if i == nil {
 			return nil
 		}
@@ -111,22 +111,22 @@ func (r *receiver) pull(max int, out *driver.Batch) (int, error) {
 		if b.broken.prefetch {
 			r.sub.takeLocked(r, 5, now)
 		}
-		i := b.faults.strike(Receive, response, r.name, r.sub.topic.name)
+		i := b.faults.matchRequest(Receive, response, r.name, r.sub.topic.name)
 		if i == nil {
 			break
 		}
 		// The broker has leased the messages, but the response is lost.
 		i.apply(true)
 	}
-	r.fill(out, grants)
+	r.fillBatchLocked(out, grants)
 	b.armTimerLocked(now)
 	b.mu.Unlock()
 	return len(grants), nil
 }
 
-// fill adds the deliveries to out. It copies each body and its headers, because the
+// fillBatchLocked adds the deliveries to out. It copies each body and its headers, because the
 // consumer may modify them and the message may be redelivered.
-func (r *receiver) fill(out *driver.Batch, grants []grant) {
+func (r *receiver) fillBatchLocked(out *driver.Batch, grants []grant) {
 	if len(grants) == 0 {
 		return
 	}

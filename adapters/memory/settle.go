@@ -23,7 +23,7 @@ func (r *receiver) Settle(ctx context.Context, ops []driver.Op) {
 		return
 	}
 	if !shut {
-		if i := r.c.b.faults.strike(Settle, request, r.name, topicOf(r.name)); i != nil {
+		if i := r.c.b.faults.matchRequest(Settle, request, r.name, topicOf(r.name)); i != nil {
 			r.struckSettle(ctx, i, ops)
 			return
 		}

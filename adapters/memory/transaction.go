@@ -79,7 +79,7 @@ func (x *transaction) deadLocked() error {
 // Commit implements [driver.Transaction].
 func (x *transaction) Commit(ctx context.Context) broker.Outcome {
 	c, id := x.t.c, x.t.id
-	i := c.b.faults.strike(Commit, request, id, "")
+	i := c.b.faults.matchRequest(Commit, request, id, "")
 	if i == nil {
 		return x.commit("commit on " + id)
 	}

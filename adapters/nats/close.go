@@ -108,8 +108,8 @@ type releaseExchange struct {
 	status   error // error status received instead of a confirmation
 }
 
-// handleReply implements replyHandler.
-func (x *releaseExchange) handleReply(i int, m *natsgo.Msg) bool {
+// handleReplyLocked implements replyHandler.
+func (x *releaseExchange) handleReplyLocked(i int, m *natsgo.Msg) bool {
 	if i >= len(x.got) || x.got[i] {
 		return false
 	}

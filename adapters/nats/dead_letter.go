@@ -56,8 +56,8 @@ type deadLetterExchange struct {
 	to   string
 }
 
-// handleReply implements replyHandler.
-func (x *deadLetterExchange) handleReply(i int, m *natsgo.Msg) bool {
+// handleReplyLocked implements replyHandler.
+func (x *deadLetterExchange) handleReplyLocked(i int, m *natsgo.Msg) bool {
 	if i >= len(x.got) || x.got[i] {
 		return false
 	}

@@ -39,9 +39,9 @@ const replyTimeout = 30 * time.Second
 
 // replyHandler handles the replies of an exchange. Its methods are called with mux.mu held.
 type replyHandler interface {
-	// handleReply handles the reply to request i. It returns false for an unexpected or repeated
-	// reply, which is then not counted.
-	handleReply(i int, m *natsgo.Msg) bool
+	// handleReplyLocked handles the reply to request i. It returns false for an unexpected or
+	// repeated reply, which is then not counted.
+	handleReplyLocked(i int, m *natsgo.Msg) bool
 	// sendsTo reports whether a request of the exchange has that subject.
 	sendsTo(subject string) bool
 }
@@ -165,7 +165,7 @@ func (m *mux) dispatchReply(msg *natsgo.Msg) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	x := m.open[id]
-	if x == nil || !x.handler.handleReply(i, msg) {
+	if x == nil || !x.handler.handleReplyLocked(i, msg) {
 		return
 	}
 	if x.answered++; x.answered+x.denied >= x.target {

@@ -260,8 +260,8 @@ func (p *publisher) wakeBlockedLocked() {
 	p.blocked = p.blocked[:0]
 }
 
-// handleReply implements replyHandler.
-func (s *publishCall) handleReply(i int, m *natsgo.Msg) bool {
+// handleReplyLocked implements replyHandler.
+func (s *publishCall) handleReplyLocked(i int, m *natsgo.Msg) bool {
 	if i >= len(s.receipts) {
 		return false
 	}
@@ -269,7 +269,7 @@ func (s *publishCall) handleReply(i int, m *natsgo.Msg) bool {
 	if r.Verdict != broker.Unknown || r.Err != nil {
 		return false
 	}
-	s.setReceipt(r, &s.msgs[i], m)
+	s.setReceiptLocked(r, &s.msgs[i], m)
 	s.releaseCapacityLocked(len(s.msgs[i].Body))
 	return true
 }
@@ -278,8 +278,8 @@ func (s *publishCall) sendsTo(subject string) bool {
 	return subject == s.p.topic || strings.HasPrefix(subject, schedulePrefix(s.p.topic)) || strings.HasPrefix(subject, partitionPrefix(s.p.topic))
 }
 
-// setReceipt sets the receipt r from the server's reply m.
-func (s *publishCall) setReceipt(r *broker.Receipt, msg *broker.Message, m *natsgo.Msg) {
+// setReceiptLocked sets the receipt r from the server's reply m.
+func (s *publishCall) setReceiptLocked(r *broker.Receipt, msg *broker.Message, m *natsgo.Msg) {
 	if noResponders(m) {
 		*r = broker.Receipt{Verdict: broker.Refused, Err: errNoStream}
 		s.noResponders = true

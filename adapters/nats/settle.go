@@ -32,7 +32,7 @@ const groupSize = 32
 type settleGroup struct {
 	want         int   // settles that belong to it; set before the exchange opens
 	sent         int   // settles passed to the SDK; only the calling goroutine uses it
-	got          int   // replies; only handleReply writes it while the exchange is open
+	got          int   // replies; only handleReplyLocked writes it while the exchange is open
 	noResponders int   // "no responders" replies, whose settles definitely had no effect
 	status       error // error status received instead of a confirmation
 }
@@ -193,8 +193,8 @@ func settleBody(s *broker.Settlement) []byte {
 	return ackBody
 }
 
-// handleReply implements replyHandler. i is the index of a group.
-func (s *settleCall) handleReply(i int, m *natsgo.Msg) bool {
+// handleReplyLocked implements replyHandler. i is the index of a group.
+func (s *settleCall) handleReplyLocked(i int, m *natsgo.Msg) bool {
 	if i >= len(s.groups) || s.groups[i].got == s.groups[i].want {
 		return false
 	}

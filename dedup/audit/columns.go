@@ -78,13 +78,14 @@ func (t *Table) open(ctx context.Context) (*tableReader, error) {
 		return nil, err
 	}
 	o := &tableReader{Table: t, session: s, types: map[string]string{}, units: map[string]int64{}}
-	if err := o.look(ctx); err != nil {
+	if err := o.inspectColumns(ctx); err != nil {
 		return nil, errors.Join(err, s.end())
 	}
 	return o, nil
 }
 
-func (o *tableReader) look(ctx context.Context) error {
+// inspectColumns checks that the named columns exist, and records their types and time units.
+func (o *tableReader) inspectColumns(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, o.d.timeout())
 	defer cancel()
 	if o.loaded != nil {

@@ -8,6 +8,8 @@ package pubsub
 // PS-F-38). After a lease expires this happens at once, because the later
 // leases end with it. After a nack it happens when none of them is leased any
 // more.
+//
+// The server's lock guards a lane, and must be held to call its methods.
 type lane struct {
 	sub     *subscription
 	key     string

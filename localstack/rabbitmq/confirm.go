@@ -8,7 +8,8 @@ import (
 
 // confirms holds a channel's unsent publisher confirms. They are collected
 // while one batch of input is handled and, if possible, sent as one frame
-// (RMQ-F-07).
+// (RMQ-F-07). The server's lock guards it, and must be held to call its
+// methods.
 type confirms struct {
 	on    bool
 	next  uint64 // the sequence number of the next published message

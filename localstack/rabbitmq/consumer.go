@@ -7,7 +7,8 @@ import (
 	"github.com/onceline/onceline/localstack/rabbitmq/amqp"
 )
 
-// consumer is a subscription of a channel to a queue.
+// consumer is a subscription of a channel to a queue. The server's lock guards
+// it, and must be held to call its methods.
 type consumer struct {
 	ch        *channel
 	q         *queue

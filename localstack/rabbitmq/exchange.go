@@ -9,7 +9,8 @@ import (
 	"github.com/onceline/onceline/localstack/rabbitmq/amqp"
 )
 
-// exchange routes messages to queues and other exchanges.
+// exchange routes messages to queues and other exchanges. The server's lock
+// guards it, and must be held to call its methods.
 type exchange struct {
 	v          *vhost
 	name       string

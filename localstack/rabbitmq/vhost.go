@@ -7,7 +7,8 @@ import (
 	"slices"
 )
 
-// vhost is a virtual host: a namespace for exchanges and queues.
+// vhost is a virtual host: a namespace for exchanges and queues. The server's
+// lock guards it, and must be held to call its methods.
 type vhost struct {
 	s         *Server
 	name      string

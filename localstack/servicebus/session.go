@@ -8,7 +8,8 @@ import (
 
 // session is a Service Bus session: the messages of a queue with one session
 // ID. One receiver at a time locks it and receives the messages in order
-// (SB-F-23). The server's mutex guards it.
+// (SB-F-23). The server's mutex guards it, and must be held to call its
+// methods.
 type session struct {
 	q             *queue
 	id            string

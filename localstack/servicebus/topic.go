@@ -10,7 +10,7 @@ import (
 
 // topic copies incoming messages to its subscriptions. It stores only scheduled
 // messages and the duplicate detection history, both in the queue named
-// waiting. The server's mutex guards it.
+// waiting. The server's mutex guards it, and must be held to call its methods.
 type topic struct {
 	s       *Server
 	path    string

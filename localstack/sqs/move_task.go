@@ -9,7 +9,8 @@ import (
 )
 
 // moveTask is a message move task (StartMessageMoveTask), which redrives the
-// messages of a dead-letter queue (SQS-F-37, SQS-F-62).
+// messages of a dead-letter queue (SQS-F-37, SQS-F-62). The server's lock
+// guards it, and must be held to call its methods.
 type moveTask struct {
 	id          string
 	source      *queue

@@ -7,7 +7,7 @@ import (
 )
 
 // queue is one queue with its messages. The server's lock guards all of its
-// fields, and must be held to call its methods.
+// fields, and must be held to call its methods, except onAlarm.
 type queue struct {
 	server *Server
 	uid    uint64

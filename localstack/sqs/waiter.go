@@ -3,7 +3,7 @@ package sqs
 import "time"
 
 // waiter is a long poll that is waiting for messages. The server's lock guards
-// its fields.
+// its fields, and must be held to call its methods.
 type waiter struct {
 	wake    chan struct{} // has a buffer of one, so that waking never blocks
 	woken   bool

@@ -38,18 +38,18 @@ func (d *delayed) Write(b []byte) (int, error) {
 	d.queue = append(d.queue, bytes.Clone(b))
 	upTo := d.sent + len(d.queue)
 	if d.off.Load() {
-		d.flush(upTo)
+		d.flushLocked(upTo)
 		return len(b), nil
 	}
 	time.AfterFunc(RoundTrip, func() {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		d.flush(upTo)
+		d.flushLocked(upTo)
 	})
 	return len(b), nil
 }
 
-func (d *delayed) flush(upTo int) {
+func (d *delayed) flushLocked(upTo int) {
 	for ; d.sent < upTo; d.sent++ {
 		_, _ = d.Conn.Write(d.queue[0]) // the reader notices a broken connection
 		d.queue = d.queue[1:]

@@ -15,10 +15,10 @@ import (
 	"github.com/onceline/onceline/internal/sleep"
 )
 
-// injectCommit injects a fault into the commit of the transactor with the given ID. If the
-// broker's commit request doesn't identify its transactor, the fault matches every commit. The
-// caller must therefore hold the write lock of b.Commits.
-func injectCommit(b *bench.Bench, kind target.FaultKind, id, topic string, cut bool) (target.Injection, error) {
+// injectCommitLocked injects a fault into the commit of the transactor with the given ID. If
+// the broker's commit request doesn't identify its transactor, the fault matches every commit.
+// The caller must therefore hold the write lock of b.Commits.
+func injectCommitLocked(b *bench.Bench, kind target.FaultKind, id, topic string, cut bool) (target.Injection, error) {
 	f := target.Fault{Op: target.OnCommit, Kind: kind, Match: id, Topic: topic, Cut: cut}
 	i, err := b.Instance.Inject(f)
 	if err != nil {
@@ -129,7 +129,7 @@ func loseCommit(ctx context.Context, b *bench.Bench, s txnOutput, kind target.Fa
 	}
 	b.Commits.Lock()
 	defer b.Commits.Unlock()
-	i, err := injectCommit(b, kind, txnID(b, string(kind)), s.out.Topic, true)
+	i, err := injectCommitLocked(b, kind, txnID(b, string(kind)), s.out.Topic, true)
 	if err != nil {
 		return l, errors.Join(err, tx.Abort(ctx))
 	}

@@ -293,7 +293,7 @@ func killAtSteps(ctx context.Context, b *bench.Bench, h holder, cases []*txnCase
 			if k.lose != kind {
 				continue
 			}
-			i, err := injectCommit(b, kind, k.ID, k.Out, false)
+			i, err := injectCommitLocked(b, kind, k.ID, k.Out, false)
 			if err != nil {
 				return err
 			}
