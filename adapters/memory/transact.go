@@ -145,7 +145,7 @@ type output struct {
 func (c *conn) RecoverTransaction(_ context.Context, token []byte, commit bool) broker.Outcome {
 	id, number, ok := parseToken(string(token))
 	if !ok {
-		return broker.Outcome{Err: broker.Errorf(broker.ErrInvalid, nil, "recover transaction: the token was not created by the Kafka adapter")}
+		return broker.Outcome{Err: broker.Errorf(broker.ErrInvalid, nil, "recover transaction: the token was not created by the memory adapter")}
 	}
 	b := c.b
 	b.mu.Lock()

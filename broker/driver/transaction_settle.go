@@ -14,7 +14,7 @@ func (x *transaction) Settle(ctx context.Context, s []broker.Settlement) error {
 		return nil
 	}
 	if !x.transactor.gate.enter() {
-		return x.refuseAll(s, broker.Errorf(broker.ErrClosed, nil, "settle in transaction of %s: a NATS transaction can't contain settles", x.transactor.id))
+		return x.refuseAll(s, broker.Errorf(broker.ErrClosed, nil, "settle in transaction of %s", x.transactor.id))
 	}
 	defer x.transactor.gate.leave()
 	x.addMu.RLock()
@@ -23,7 +23,7 @@ func (x *transaction) Settle(ctx context.Context, s []broker.Settlement) error {
 		return x.refuseAll(s, err)
 	}
 	if ctx.Err() != nil {
-		return x.refuseAll(s, broker.Errorf(broker.ErrUnavailable, context.Cause(ctx), "settle in transaction of %s: a NATS transaction can't contain settles", x.transactor.id))
+		return x.refuseAll(s, broker.Errorf(broker.ErrUnavailable, context.Cause(ctx), "settle in transaction of %s", x.transactor.id))
 	}
 	for at := 0; at < len(s); {
 		at = x.settleOneReceiver(ctx, s, at)
