@@ -73,16 +73,28 @@ func patch(file string) error {
 // managementURL names the environment variable that holds the management API's URL.
 const managementURL = "ONCELINE_MANAGEMENT_URL"
 
-// list returns the names of the tests and examples that match a pattern.
+// brokerTestFiles are the files whose tests connect to a broker. The other tests prove nothing
+// about one, and some fail on a busy machine, because they wait for only a millisecond.
+var brokerTestFiles = []string{"connection_test.go", "integration_test.go", "reconnect_test.go", "recovery_test.go"}
+
+// list returns the names of the tests and examples that need a broker and match a pattern.
 func (s *suite) list(ctx context.Context, pattern string) ([]string, error) {
 	out, err := command(ctx, s.dir, s.env, filepath.Join(s.dir, program), "-test.list", pattern)
 	if err != nil {
 		return nil, err
 	}
+	var source []byte
+	for _, file := range brokerTestFiles {
+		text, err := os.ReadFile(filepath.Join(s.dir, file))
+		if err != nil {
+			return nil, err
+		}
+		source = append(source, text...)
+	}
 	var names []string
-	for line := range strings.Lines(string(out)) {
-		if strings.HasPrefix(line, "Test") || strings.HasPrefix(line, "Example") {
-			names = append(names, strings.TrimSpace(line))
+	for name := range strings.FieldsSeq(string(out)) {
+		if (strings.HasPrefix(name, "Test") || strings.HasPrefix(name, "Example")) && bytes.Contains(source, []byte("\nfunc "+name+"(")) {
+			names = append(names, name)
 		}
 	}
 	return names, nil
