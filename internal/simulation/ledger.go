@@ -57,6 +57,12 @@ type storedCopy struct {
 	position broker.Position
 }
 
+// confirmedAck records when an ack was first confirmed, and to which consumer.
+type confirmedAck struct {
+	at  time.Time
+	who string
+}
+
 // exception allows some healthy messages to be dead-lettered. The messages must
 // be among msgs, and the field most limits their number.
 type exception struct {
@@ -76,7 +82,8 @@ type ledger struct {
 	open       []*message                   // this round's messages, oldest first
 	handles    map[broker.Handle]storedCopy // this round's deliveries
 	ended      map[broker.Handle]bool       // the handles of this round that are settled
-	acked      map[storedCopy]time.Time     // when an ack was first confirmed
+	stale      map[broker.Handle]bool       // this round's deliveries that only a replaced consumer may get
+	acked      map[storedCopy]confirmedAck
 	effects    int
 	window     time.Duration // the publisher's dedup window
 	held       int           // bytes of padding that are delivered and not settled
@@ -92,7 +99,8 @@ type ledger struct {
 
 func newLedger(j *journal, mode *Mode) *ledger {
 	return &ledger{journal: j, mode: mode, messages: map[string]*message{},
-		handles: map[broker.Handle]storedCopy{}, ended: map[broker.Handle]bool{}, acked: map[storedCopy]time.Time{}}
+		handles: map[broker.Handle]storedCopy{}, ended: map[broker.Handle]bool{}, stale: map[broker.Handle]bool{},
+		acked: map[storedCopy]confirmedAck{}}
 }
 
 func (l *ledger) add(o order) broker.Message {
@@ -165,9 +173,13 @@ func (l *ledger) recordDelivery(who string, d *broker.Delivery, asked time.Time)
 	c := storedCopy{a, d.Position}
 	l.handles[d.Handle] = c
 	l.held += m.padding
-	if acked, ok := l.acked[c]; ok && acked.Before(asked) && l.forgotAcks.Before(acked) &&
+	if acked, ok := l.acked[c]; ok && acked.at.Before(asked) && l.forgotAcks.Before(acked.at) &&
 		l.mode.declares(boundary.DeliverRedeliverAfterAck, boundary.Final) {
-		l.failf(Duplicate, m.id, "%s is delivered again after its ack was Confirmed", m.id)
+		if l.mode.StaleReaders && acked.who != who {
+			l.stale[d.Handle] = true // recordSettle checks that this consumer was replaced
+		} else {
+			l.failf(Duplicate, m.id, "%s is delivered again after its ack was Confirmed", m.id)
+		}
 	}
 	if !a.delivered && l.mode.declares(boundary.PublishDedupNewProducer, boundary.Once) {
 		for _, other := range m.attempts {
@@ -200,8 +212,11 @@ func (l *ledger) recordSettle(who string, s *broker.Settlement, asked time.Time)
 	if !ok || s.Action != broker.Ack || s.Outcome.State != broker.Confirmed || !l.forgotAcks.Before(asked) {
 		return
 	}
+	if l.stale[s.Delivery.Handle] {
+		l.failf(Duplicate, s.Delivery.ID, "%s was delivered again after its ack was Confirmed, and the second ack is Confirmed too", s.Delivery.ID)
+	}
 	if _, known := l.acked[c]; !known {
-		l.acked[c] = time.Now()
+		l.acked[c] = confirmedAck{time.Now(), who}
 	}
 }
 
@@ -370,6 +385,7 @@ func (l *ledger) endRound() {
 	l.open, l.disrupted = nil, false
 	clear(l.ended)
 	clear(l.handles)
+	clear(l.stale)
 }
 
 func errorSuffix(err error) string {

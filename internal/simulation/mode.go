@@ -50,6 +50,9 @@ type Mode struct {
 	// commit and overwrite it, as Kafka's boundary declares. Messages whose acks
 	// were confirmed before the late commit arrived may then be redelivered.
 	LateCommits bool
+	// StaleReaders is true if a consumer that the broker has replaced can go on delivering until
+	// it notices, as the boundary declares. Its successor may have acked those messages already.
+	StaleReaders bool
 	// Standby is set if the broker delivers to only one consumer of a group at a time, and
 	// explains why. It can't be derived from Boundary, because no conformance claim covers it.
 	Standby string

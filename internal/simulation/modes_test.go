@@ -56,7 +56,7 @@ func modes() []sim.Mode {
 		mode("rabbitmq-quorum", rabbitmq.BoundaryQuorum(), startRabbitMQ("?queue=quorum"), grouped, optionalOrder, cutLost),
 		mode("rabbitmq-ordered-window", rabbitmq.BoundaryQuorum(), startRabbitMQ("?ordered-window=8"), grouped, ordered, cutLost, noLimit),
 		mode("rabbitmq-classic", rabbitmq.BoundaryClassic(), startRabbitMQ("?queue=classic"), grouped, optionalOrder, cutLost, noLease, noLimit),
-		mode("rabbitmq-stream", rabbitmq.BoundaryStream(), startRabbitMQ("?queue=stream&stream-port=PORT"), grouped, optionalOrder, cutLost, noLease, standby),
+		mode("rabbitmq-stream", rabbitmq.BoundaryStream(), startRabbitMQ("?queue=stream&stream-port=PORT"), grouped, optionalOrder, cutLost, noLease, standby, staleReaders),
 		mode("nats", nats.Boundary(), startNATS, grouped, optionalOrder, withWindow(window)),
 		mode("nats-partitions", nats.Boundary(), startNATS, grouped, ordered, partitioned, withWindow(window)),
 		mode("kafka-group", kafka.GroupBoundary(), startKafka(kafka.Options{Session: sim.Lease, Partitions: 3}), grouped, optionalOrder, cutLost, noLease, lateCommits),
@@ -90,6 +90,8 @@ type passwordKey struct{}
 const user = "guest"
 
 func lateCommits(m *sim.Mode) { m.LateCommits = true }
+
+func staleReaders(m *sim.Mode) { m.StaleReaders = true }
 
 func named(suffix string) func(string) broker.Entity {
 	return func(name string) broker.Entity {
