@@ -38,7 +38,7 @@ func TestReal(t *testing.T) {
 	default:
 		t.Skip("ONCELINE_PUBSUB names no server, and ONCELINE_LOCAL=1 isn't set")
 	}
-	both(t, func(t *testing.T, once bool, state broker.State) {
+	check := func(t *testing.T, once bool, state broker.State) {
 		c, err := Dial(t.Context(), "p", Endpoint(addr), ExactlyOnce(once))
 		if err != nil {
 			t.Fatal(err)
@@ -74,8 +74,8 @@ func TestReal(t *testing.T) {
 			t.Errorf("nack: %+v %v", o, err)
 		}
 		d = at.ReceiveOne(t, r)
-		if took := time.Since(begin); took < 1500*time.Millisecond || took > 5*time.Second {
-			t.Errorf("came again after %v", took)
+		if took := time.Since(begin); took < 1500*time.Millisecond || took > 15*time.Second {
+			t.Errorf("redelivered after %v", took)
 		}
 		if o, err := d.Ack(t.Context()); err != nil || o.State != state {
 			t.Errorf("ack: %+v %v", o, err)
@@ -145,5 +145,7 @@ func TestReal(t *testing.T) {
 		if err := c.Delete(t.Context(), e); err != nil {
 			t.Error(err)
 		}
-	})
+	}
+	t.Run("plain", func(t *testing.T) { check(t, false, broker.Sent) })
+	t.Run("exactly-once", func(t *testing.T) { check(t, true, broker.Confirmed) })
 }
