@@ -59,8 +59,8 @@ func modes() []sim.Mode {
 		mode("rabbitmq-stream", rabbitmq.BoundaryStream(), startRabbitMQ("?queue=stream&stream-port=PORT"), grouped, optionalOrder, cutLost, noLease, standby, staleReaders),
 		mode("nats", nats.Boundary(), startNATS, grouped, optionalOrder, withWindow(window)),
 		mode("nats-partitions", nats.Boundary(), startNATS, grouped, ordered, partitioned, withWindow(window)),
-		mode("kafka-group", kafka.GroupBoundary(), startKafka(kafka.Options{Session: sim.Lease, Partitions: 3}), grouped, optionalOrder, cutLost, noLease, lateCommits),
-		mode("kafka-group-848", kafka.GroupBoundary(), startKafka(kafka.Options{NextGen: true, Partitions: 3}), grouped, optionalOrder, cutLost, noLease, lateCommits),
+		mode("kafka-group", kafka.GroupBoundary(), startKafka(kafka.Options{Session: sim.Lease, Partitions: 3}), grouped, optionalOrder, cutLost, noLease, lateCommits, staleReaders),
+		mode("kafka-group-848", kafka.GroupBoundary(), startKafka(kafka.Options{NextGen: true, Partitions: 3}), grouped, optionalOrder, cutLost, noLease, lateCommits, staleReaders),
 		mode("kafka-share", share, startKafka(kafka.Options{Mode: kafka.Share, Partitions: 3}), grouped, cutLost, lowLimit),
 	}
 }

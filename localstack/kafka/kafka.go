@@ -6,9 +6,8 @@
 // client that allows it; see [Configs].
 //
 // A restart keeps topics, records, offsets, producer state and share groups. Kill keeps
-// topics, records, committed offsets and the members of consumer groups, but loses producer
-// sequences and the state of share groups (acks and delivery counts). Real Kafka keeps those
-// too. In a child process, Kill also loses the members of consumer groups.
+// topics, records and committed offsets, but loses producer sequences, the members of
+// consumer groups and the state of share groups (acks and delivery counts). Real Kafka keeps those too.
 //
 // Most tests start it through package localstack. See docs/reference/emulators.md.
 package kafka

@@ -33,13 +33,6 @@ type Killer interface {
 	Kill(ctx context.Context) error
 }
 
-// SnapshotAmender is a backend that saves some state only at a clean stop, although the real
-// broker keeps that state in a crash. When [Core.Kill] simulates a crash, AmendSnapshot copies
-// the state from the stopped backend's directory to the snapshot from which it restarts.
-type SnapshotAmender interface {
-	AmendSnapshot(snapshot, stopped string) error
-}
-
 // Discarder is a backend that can stop faster if its data will be deleted anyway.
 type Discarder interface {
 	Discard(ctx context.Context) error
@@ -245,9 +238,6 @@ func (e *Core) Kill(ctx context.Context) error {
 	e.Disconnect()
 	thawed()
 	err = errors.Join(err, e.Backend.Stop(ctx))
-	if a, ok := e.Backend.(SnapshotAmender); ok && err == nil {
-		err = a.AmendSnapshot(copied, e.Dir)
-	}
 	switch {
 	case err == nil:
 		err = replaceDir(e.Dir, copied)
