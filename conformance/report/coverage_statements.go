@@ -93,8 +93,8 @@ func (a *answers) lateAck() Statement {
 // uses the broker can keep the probe from sending a late ack at all.
 func (a *answers) vendorLateAck() Statement {
 	f := a.find(boundary.VendorSettleStale)
-	if f.Documented == string(boundary.TakesEffect) && f.Observed != f.Documented {
-		return statement(boundary.VendorSettleStale, MayLose, "can take effect, as documented")
+	if f.Documented == string(boundary.TakesEffect) {
+		return lateAckStatement(boundary.VendorSettleStale, boundary.TakesEffect)
 	}
 	return lateAckStatement(boundary.VendorSettleStale, boundary.Answer(f.Observed))
 }

@@ -101,7 +101,7 @@ func TestCoverageHeedsTheVendorAndIgnoresFailedProbes(t *testing.T) {
 		}
 	}
 	if c := summarised(target).Coverage[0]; c.AfterAck.Risk != report.MayDuplicate || c.VendorLateAck.Risk != report.MayLose || c.LateAck.Risk != report.Untested ||
-		c.VendorLateAck.Text != "can take effect, as documented" || c.ReadProcessWrite.Text != "not in the Go SDK" {
+		c.VendorLateAck.Text != "can take effect" || c.ReadProcessWrite.Text != "not in the Go SDK" {
 		t.Errorf("%+v", c)
 	}
 }
