@@ -106,7 +106,7 @@ func lateAckStatement(claim boundary.Claim, answer boundary.Answer) Statement {
 	case boundary.ClaimedDone:
 		return statement(claim, MayDuplicate, "silently ignored")
 	case boundary.TakesEffect:
-		return statement(claim, MayLose, "can take effect")
+		return statement(claim, MayLose, "accepted")
 	}
 	return statement(claim, Untested, notTested)
 }

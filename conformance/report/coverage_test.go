@@ -51,8 +51,8 @@ func TestCoverageFollowsObservedAnswers(t *testing.T) {
 		{"publish.ack.durable=lost", "| ✗ lost on broker crash |", "producer", "no store prevents it"},
 		{"publish.dedup.lost-request=lost", "| ✗ lost |", "producer", "no store prevents it"},
 		{"settle.answer=sent settle.final= settle.durable=", "| ⚠ if ack is lost |", "broker", "an inbox"},
-		{"settle.stale=takes-effect", "with fence: ✗ can take effect", "broker", "no store prevents it"},
-		{"vendor.settle.stale=takes-effect", "| ✗ can take effect |", "broker", "an inbox"},
+		{"settle.stale=takes-effect", "with fence: ✗ accepted", "broker", "no store prevents it"},
+		{"vendor.settle.stale=takes-effect", "| ✗ accepted |", "broker", "an inbox"},
 		{"vendor.settle.stale=takes-effect", "with fence: ✓ refused", "broker", "an inbox"},
 		{"settle.durable=redelivered", "| ⚠ on broker crash |", "broker", "an inbox"},
 		{"settle.final=redelivered", "| ⚠ yes |", "broker", "an inbox"},
@@ -101,7 +101,7 @@ func TestCoverageHeedsTheVendorAndIgnoresFailedProbes(t *testing.T) {
 		}
 	}
 	if c := summarised(target).Coverage[0]; c.AfterAck.Risk != report.MayDuplicate || c.VendorLateAck.Risk != report.MayLose || c.LateAck.Risk != report.Untested ||
-		c.VendorLateAck.Text != "can take effect" || c.ReadProcessWrite.Text != "not in the Go SDK" {
+		c.VendorLateAck.Text != "accepted" || c.ReadProcessWrite.Text != "not in the Go SDK" {
 		t.Errorf("%+v", c)
 	}
 }
