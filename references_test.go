@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -89,14 +90,15 @@ func TestCIRunsWholePackages(t *testing.T) {
 	}
 }
 
-// eachFile reads all of the module's Go and Markdown.
+// eachFile reads all of the module's Go and Markdown. It skips reports and installed packages,
+// which an earlier CI step or a run of verify may have left in the checkout.
 func eachFile(t *testing.T, see func(path, text string)) {
 	t.Helper()
 	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
-		if d.IsDir() && strings.HasPrefix(d.Name(), ".git") {
+		if d.IsDir() && (strings.HasPrefix(d.Name(), ".git") || slices.Contains([]string{"ci-reports", "onceline-report", "node_modules"}, d.Name())) {
 			return fs.SkipDir
 		}
 		if ext := filepath.Ext(path); d.IsDir() || ext != ".go" && ext != ".md" {
