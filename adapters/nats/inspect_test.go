@@ -54,9 +54,10 @@ func (s *inspected) check(err error) {
 	}
 }
 
+// publish retries, because a node of a cluster may learn of a new stream only after Ensure returns.
 func (s *inspected) publish(ms ...broker.Message) {
 	if len(ms) > 0 {
-		at.Publish(s, at.OpenPublisher(s, s.conn, s.e.Topic), ms...)
+		at.Publish(s, broker.Retry(at.OpenPublisher(s, s.conn, s.e.Topic), broker.RetryPolicy{}), ms...)
 	}
 }
 
