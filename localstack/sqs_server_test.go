@@ -133,7 +133,8 @@ func TestElasticMQ(t *testing.T) {
 		t.Fatal(err)
 	}
 	gone(t, pid)
-	if got := c.drain(); got != "kept" {
+	// ElasticMQ accepts requests before it has restored its messages.
+	if got := eventually(t, func() (string, bool) { s := c.drain(); return s, s != "" }); got != "kept" {
 		t.Errorf("after the kill: %q", got)
 	}
 }
@@ -163,7 +164,7 @@ func TestLocalStack(t *testing.T) {
 	sqsConnect(t, e.Address()) // it is there again, and empty
 }
 
-func TestModelsInPythonNeedIt(t *testing.T) {
+func TestMotoAndLocalStackFailWithoutPython(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	for name, start := range map[string]func(context.Context, ...localstack.ServerOption) (*localstack.Server, error){
 		"moto": localstack.StartMoto, "LocalStack": localstack.StartLocalStack,

@@ -31,8 +31,8 @@ const (
 // returns when it accepts clients. It needs Java 11 and, on first use, Maven to download
 // it from Maven Central. If either is missing, the error wraps [ErrNotInstalled].
 //
-// Queues and messages survive Restart and Kill. The server accepts any credentials.
-// Faults work as in package localstack/sqs.
+// Queues and messages survive Restart and Kill, but the server accepts requests before it
+// has restored them. It accepts any credentials. Faults work as in package localstack/sqs.
 func StartElasticMQ(ctx context.Context, options ...ServerOption) (*Server, error) {
 	c := newServerConfig(options)
 	java, version, err := findJava(ctx, 11, "ElasticMQ")
