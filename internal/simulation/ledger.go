@@ -176,7 +176,7 @@ func (l *ledger) recordDelivery(who string, d *broker.Delivery, asked time.Time)
 	if acked, ok := l.acked[c]; ok && acked.at.Before(asked) && l.forgotAcks.Before(acked.at) &&
 		l.mode.declares(boundary.DeliverRedeliverAfterAck, boundary.Final) {
 		if l.mode.StaleReaders && acked.who != who {
-			l.stale[d.Handle] = true // recordSettle checks that this consumer was replaced
+			l.stale[d.Handle] = true // recordSettle fails the run if this delivery's ack is confirmed
 		} else {
 			l.failf(Duplicate, m.id, "%s is delivered again after its ack was Confirmed", m.id)
 		}
