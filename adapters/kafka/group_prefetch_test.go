@@ -4,6 +4,7 @@ import (
 	"runtime"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 	"weak"
 
@@ -11,6 +12,7 @@ import (
 
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/bubbletest"
 )
 
 // What is fetched is taken over between two calls, so that a batch isn't cut short
@@ -39,34 +41,37 @@ func TestGroupPollsAhead(t *testing.T) {
 
 func TestAckedRecordsAreReleasedBehindAnOpenOne(t *testing.T) {
 	t.Parallel()
-	const batches, size = 20, 100
-	c, _ := cluster(t, 1)
-	conn := dial(t, c)
-	p, r := at.OpenPublisher(t, conn, "t"), at.OpenReceiver(t, conn, "t/g")
-	var open []broker.Delivery
-	var records []weak.Pointer[kgo.Record]
-	for batch := range batches {
-		at.Publish(t, p, messages(size, batch*size)...)
-		ds := at.Receive(t, r, size)
-		for i := range ds {
-			var rec *kgo.Record
-			ds[i].As(&rec)
-			records = append(records, weak.Make(rec))
+	bubbletest.Run(t, func(t *testing.T) {
+		const batches, size = 20, 100
+		c, network := virtualCluster(t)
+		conn := dial(t, c, network)
+		p, r := at.OpenPublisher(t, conn, "t"), at.OpenReceiver(t, conn, "t/g")
+		var open []broker.Delivery
+		var records []weak.Pointer[kgo.Record]
+		for batch := range batches {
+			at.Publish(t, p, messages(size, batch*size)...)
+			ds := at.Receive(t, r, size)
+			for i := range ds {
+				var rec *kgo.Record
+				ds[i].As(&rec)
+				records = append(records, weak.Make(rec))
+			}
+			at.WantStates(t, at.Settle(t, r, broker.Ack, ds[1:]...), broker.Pending)
+			if batch == 0 {
+				open = append(open, ds[0])
+			} else if _, err := ds[0].Nack(at.Context(t, at.Timeout), time.Hour); err != nil {
+				t.Fatal(err)
+			}
 		}
-		at.WantStates(t, at.Settle(t, r, broker.Ack, ds[1:]...), broker.Pending)
-		if batch == 0 {
-			open = append(open, ds[0])
-		} else if _, err := ds[0].Nack(at.Context(t, at.Timeout), time.Hour); err != nil {
-			t.Fatal(err)
+		synctest.Wait()
+		runtime.GC()
+		kept := len(slices.DeleteFunc(records, func(w weak.Pointer[kgo.Record]) bool { return w.Value() == nil }))
+		if kept > 3*size { // a record keeps the others of its fetch alive
+			t.Errorf("%d of %d records are still in memory", kept, batches*size)
 		}
-	}
-	runtime.GC()
-	kept := len(slices.DeleteFunc(records, func(w weak.Pointer[kgo.Record]) bool { return w.Value() == nil }))
-	if kept > 3*size { // a record keeps the others of its fetch alive
-		t.Errorf("%d of %d records are still in memory", kept, batches*size)
-	}
-	at.WantStates(t, at.Settle(t, r, broker.Ack, open...), broker.Confirmed)
-	if pos := committedAt(t, conn, "g", 0); pos != size {
-		t.Errorf("committed %d, want the first nacked message, %d", pos, size)
-	}
+		at.WantStates(t, at.Settle(t, r, broker.Ack, open...), broker.Confirmed)
+		if pos := committedAt(t, conn, "g", 0); pos != size {
+			t.Errorf("committed %d, want the first nacked message, %d", pos, size)
+		}
+	})
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 	"weak"
 
@@ -20,6 +21,7 @@ import (
 
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/bubbletest"
 )
 
 func TestPublishCarriesEveryField(t *testing.T) {
@@ -364,30 +366,33 @@ func TestCaseCloseWithBrokerDown(t *testing.T) {
 	}
 }
 
-// What is given away is sent as it is, an empty body is no tombstone, and nothing is
-// held when the answer is there.
+// PublishGiven sends bodies unchanged, doesn't turn an empty body into a tombstone, and
+// keeps no reference to a stored body.
 func TestPublishGiven(t *testing.T) {
 	t.Parallel()
-	c, _ := cluster(t, 1)
-	conn := dial(t, c)
-	p := at.OpenPublisher(t, conn, "t").(broker.GivenPublisher)
-	body := func() []byte { return bytes.Repeat([]byte("x"), 1000) }
-	given := body()
-	held := weak.Make(&given[0])
-	if _, err := p.PublishGiven(t.Context(), broker.Message{ID: "a", Body: given}, broker.Message{ID: "b"}); err != nil {
-		t.Fatal(err)
-	}
-	runtime.KeepAlive(given)
-	runtime.GC()
-	if held.Value() != nil {
-		t.Error("the body is held")
-	}
-	for i, d := range at.Receive(t, at.OpenReceiver(t, conn, "t/g"), 2) {
-		var rec *kgo.Record
-		if want := [][]byte{body(), {}}[i]; !d.As(&rec) || rec.Value == nil || !bytes.Equal(rec.Value, want) {
-			t.Errorf("%d came as %q", i, d.Body)
+	bubbletest.Run(t, func(t *testing.T) {
+		c, network := virtualCluster(t)
+		conn := dial(t, c, network)
+		p := at.OpenPublisher(t, conn, "t").(broker.GivenPublisher)
+		body := func() []byte { return bytes.Repeat([]byte("x"), 1000) }
+		given := body()
+		held := weak.Make(&given[0])
+		if _, err := p.PublishGiven(t.Context(), broker.Message{ID: "a", Body: given}, broker.Message{ID: "b"}); err != nil {
+			t.Fatal(err)
 		}
-	}
+		runtime.KeepAlive(given)
+		synctest.Wait() // the SDK's callback wakes the caller before it returns
+		runtime.GC()
+		if held.Value() != nil {
+			t.Error("the body is held")
+		}
+		for i, d := range at.Receive(t, at.OpenReceiver(t, conn, "t/g"), 2) {
+			var rec *kgo.Record
+			if want := [][]byte{body(), {}}[i]; !d.As(&rec) || rec.Value == nil || !bytes.Equal(rec.Value, want) {
+				t.Errorf("%d came as %q", i, d.Body)
+			}
+		}
+	})
 }
 
 // A record that was given away and is sent again after its Publish returned has the
