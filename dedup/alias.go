@@ -80,9 +80,12 @@ func aliasesOf(k Key, consumer string) (a aliases) {
 	k.ID = k.origin.ContentID()
 	a.content, _ = k.Marker() // zero without a content ID
 
-	// The tag must not expire before dedupID, or dedupID would suppress different messages
-	// with the same dedup ID. Stores expire markers in byte order, so the 0xff bytes make
-	// them delete the tag last. Changing the last byte gives the tag its own advisory lock.
+	// The tag is the marker that makes the inbox ignore the dedupID marker (see [aliases]). It
+	// must not expire first, or dedupID would suppress different messages with the same dedup
+	// ID. Stores expire markers in byte order, so the 0xff bytes sort the tag after dedupID.
+	//
+	// A marker's last eight bytes select its advisory lock. Changing the last byte therefore
+	// gives the tag its own lock.
 	a.tag = a.dedupID
 	copy(a.tag.Bytes[4:8], "\xff\xff\xff\xff")
 	a.tag.Bytes[15] ^= 1

@@ -242,8 +242,8 @@ func foldRows(col coverageColumn, rows []Coverage) (answers []Statement) {
 	return answers
 }
 
-// foldedColumn writes a column that is not in the table: its label, and a line for each distinct
-// answer.
+// foldedColumn writes col as text below the summary table. It writes the column's label, and a
+// line for each distinct answer.
 func (m *matrix) foldedColumn(col coverageColumn, rows []Coverage) {
 	const labelWidth = 31
 	label, indent := col.label, labelWidth

@@ -9,7 +9,7 @@ import (
 
 // Disturbance is a failure of a cluster's nodes during a soak.
 type Disturbance struct {
-	// Name describes it in a few words: "leader killed".
+	// Name describes the failure in a few words, such as "leader killed".
 	Name string
 	// Lasts is its approximate duration. The load is paced to last as long.
 	Lasts time.Duration

@@ -197,7 +197,8 @@ func send(base http.RoundTripper, req *http.Request, limit int64) (*storedRespon
 	}
 	body, err := readAll(resp.Body, limit)
 	if err = errors.Join(err, resp.Body.Close()); errors.Is(err, broker.ErrTooLarge) {
-		// The call succeeded, but the caller gets an error instead of the body.
+		// The provider responded, so send must not report a failed call. Dropped makes
+		// RoundTrip return errNotKept to the application instead of the response.
 		return &storedResponse{Status: resp.StatusCode, Header: resp.Header, Dropped: true}, nil
 	}
 	if err != nil {

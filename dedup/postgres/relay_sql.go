@@ -68,10 +68,15 @@ const (
 		WHERE CASE WHEN fresh IS NOT NULL OR other THEN pg_try_advisory_xact_lock(@lock::bigint::int, lane) END LIMIT @limit::bigint)
 	SELECT lane::bigint, coalesce(fresh, 0), lane IN (SELECT lane FROM locked) FROM heads WHERE fresh IS NOT NULL OR other`
 
-	// readText selects a batch from the locked lanes. With @guard it also marks the rows as about
-	// to be sent (see [outboxTurn]). If a lane still has the mark of a crashed relay, the mark's
-	// time is first saved as the first attempt of the rows that the relay may have sent.
-	// {candidates} must select the first @quota rows of lane g that may be sent.
+	// readText selects a batch of outbox rows from the locked lanes.
+	//
+	// If @guard is true, it also writes a mark for each lane: a row in {lane} with the highest
+	// seq that is about to be sent, and the time (see [outboxTurn]). A lane may still have the
+	// mark of a crashed relay. The time of that mark is then saved as the time of the first
+	// attempt, in the rows that the crashed relay may have sent.
+	//
+	// {candidates} is a subquery that runs for each lane, which has the alias g. It must select
+	// the lane's first @quota rows that may be sent.
 	readText = `WITH g AS MATERIALIZED (SELECT u.lane, (@floors::text::bigint[])[u.lane + 1] AS floor, l.upto, l.since FROM unnest(@lanes::text::int[]) u (lane)
 		LEFT JOIN LATERAL (SELECT upto, since FROM {lane} WHERE topic = @topic AND lane = u.lane AND upto > 0 LIMIT 1) l ON true),
 	batch AS MATERIALIZED (SELECT * FROM (SELECT f.*, sum(f.size) OVER (ORDER BY f.seq ROWS UNBOUNDED PRECEDING) - f.size AS before FROM (

@@ -20,7 +20,9 @@ const (
 	// maxKillGap is the largest number of acks between a start of the service and
 	// its next kill.
 	maxKillGap = 4
-	// maxFailedStarts is how often in a row a service may fail before it receives a message.
+	// maxFailedStarts is the number of consecutive failed starts at which the test ends with an
+	// error. A start has failed if the service exits with an error without having received a
+	// message.
 	maxFailedStarts = 5
 	restartPause    = 200 * time.Millisecond
 	// stopGrace is the time between SIGTERM and SIGKILL at the end of a test.

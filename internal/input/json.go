@@ -91,7 +91,8 @@ type JSON struct {
 	// and the preceding members. If it returns true, Next returns that array's
 	// elements.
 	Unwrap func(name string, before Object) bool
-	// Envelope holds the other members of an unwrapped object. It is complete at io.EOF.
+	// Envelope holds the members of the envelope object, except the array that Unwrap selected.
+	// It is complete once Next has returned io.EOF.
 	Envelope Object
 
 	in          *bufio.Reader

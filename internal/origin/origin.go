@@ -42,7 +42,8 @@ type Origin struct {
 // message's ID.
 func Mark(m *broker.Message, dedupID, route string) { MarkWrapped(m, m, dedupID, route) }
 
-// MarkWrapped is Mark for a message that the broker has wrapped in a document of its own.
+// MarkWrapped adds Header to m, as [Mark] does, but computes the content hash from sent. It is
+// for a message that the broker has wrapped in an envelope, as SNS does without raw delivery.
 // sent has the key, body and headers that the producer sent.
 func MarkWrapped(m, sent *broker.Message, dedupID, route string) {
 	if dedupID == "" || dedupID == m.ID {

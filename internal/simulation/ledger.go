@@ -359,8 +359,11 @@ func (l *ledger) checkDeadLettersLocked() {
 	}
 }
 
-// endRound checks the round's dead letters and the order of its effects. A dead-lettered or
-// deleted message no longer holds up its key, so a late effect of it breaks no order.
+// endRound runs the final checks of a [round], which is one period of traffic, faults and
+// recovery. It checks the dead-lettered messages and the order of each key's effects.
+//
+// A message that was dead-lettered, or whose entity was deleted, no longer blocks the later
+// messages of its key. Its effect may therefore follow theirs without a violation.
 func (l *ledger) endRound() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -67,7 +67,8 @@ type Plan struct {
 	rand  *rand.Rand
 }
 
-// NewPlan returns the plan of a configuration.
+// NewPlan derives the settings of a run from c.Seed, such as the number of consumers and the
+// fault types to inject.
 func NewPlan(c Config) *Plan {
 	r := rand.New(rand.NewPCG(c.Seed, 0))
 	p := &Plan{Config: c, rand: r, Outbox: c.Seed%2 == 0, GroupCommit: c.Seed%4 == 2, Ordered: r.IntN(3) > 0,

@@ -34,7 +34,8 @@ const (
 	goroutinesPerConnection = 6
 )
 
-// Simulation is one run of a plan on a mode.
+// Simulation is one simulated run against a [Mode], which is a broker in one configuration. The
+// run follows either a random [Plan] or a scripted [Workload].
 type Simulation struct{ w *world }
 
 // world is the state of a run.

@@ -19,7 +19,9 @@ import (
 // consumers in docs/design/simulation.md.
 type Workload struct {
 	Name string
-	// MaxDeliveries applies unless the mode has no delivery limit, or allows only a lower one.
+	// MaxDeliveries is the entity's delivery limit during the workload. It is capped at
+	// [Mode.MostDeliveries], if that is set. It is ignored if the [Mode]'s entity has no
+	// delivery limit.
 	MaxDeliveries int
 	// LongLease marks a workload that keeps messages unsettled for minutes. If the broker can't
 	// extend leases, the workload runs with the broker's default lease instead of the short

@@ -15,8 +15,10 @@ import (
 type Plan struct {
 	Cells []Cell
 	Wrong []WrongCell
-	// Parallel is how many cells run at a time. Zero means 24. Restart cells are
-	// not counted individually, because they mostly wait for each other.
+	// Parallel is how many cells run at a time. Zero means 24.
+	//
+	// Cells with the disturbance [Restart] mostly wait for each other. All such cells of one
+	// database server therefore count together as min(3, Parallel/4) cells.
 	Parallel int
 	// Progress is called with each step that starts, and Finished with each cell's result.
 	// Both are called from several goroutines. Either may be nil.

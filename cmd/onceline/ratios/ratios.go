@@ -59,8 +59,8 @@ func (p Promise) Bounds() string {
 
 // Options configures [Measure]. The zero value measures everything in full.
 type Options struct {
-	// Only selects the promises to measure by name, with path.Match patterns. Empty means
-	// all.
+	// Only selects the performance targets to measure. Each element is a path.Match pattern for
+	// [Promise.Name]. Empty means all.
 	Only []string
 	// Quick repeats slow measurements less often, and allows a tolerance of 10%. A
 	// measurement that misses its bound is repeated once, and fails if it misses again.

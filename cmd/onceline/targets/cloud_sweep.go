@@ -87,7 +87,8 @@ func (r *cloudRun) sweepAll(ctx context.Context, given []broker.Entity) (left []
 			}
 		})
 	}
-	// Retry the failed deletes, because the listing may have missed those entities.
+	// Retry the given entities whose first delete failed. The service may not list a recently
+	// created entity yet, so the deletes by prefix above may have missed them.
 	byName(again)
 	return slices.Sorted(maps.Keys(failed)), deleted, errors.Join(slices.Collect(maps.Values(failed))...)
 }

@@ -19,7 +19,8 @@ import (
 	"github.com/onceline/onceline/dedup"
 )
 
-// RelayKills tests an empty outbox with relay processes that are killed.
+// RelayKills tests an outbox by adding messages while it kills and restarts the relay
+// processes. The outbox must be empty at the start.
 type RelayKills[T any] struct {
 	Driver dedup.OutboxDriver[T]
 	// Broker is the URL of the broker that the relays send to.

@@ -82,7 +82,8 @@ func (r *Receiver) onLost(_ context.Context, _ *kgo.Client, m map[string][]int32
 	r.signal()
 }
 
-// removePartitionLocked ends a partition and removes it from the receiver.
+// removePartitionLocked removes a partition from the receiver. That invalidates the partition's
+// deliveries in flight and discards its tracked records.
 func (r *Receiver) removePartitionLocked(id int32) {
 	p := r.parts[id]
 	if p == nil {

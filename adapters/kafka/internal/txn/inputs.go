@@ -65,7 +65,8 @@ func (x *transaction) deadLetter(ctx context.Context, g *group.Receiver, op *dri
 	return receipts[0].Err
 }
 
-// allInputs returns the inputs that aren't empty.
+// allInputs returns the deliveries that are settled in the transaction, grouped by receiver. It
+// omits receivers that have no such delivery.
 func (x *transaction) allInputs() []*inputs {
 	x.mu.Lock()
 	all := slices.Collect(maps.Values(x.inputs))

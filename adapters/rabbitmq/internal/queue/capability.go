@@ -17,8 +17,8 @@ type capabilityWriter struct {
 	loginWritten atomic.Bool // the login has been written
 }
 
-// Write implements net.Conn. It adds the capability to the start-ok frame,
-// which carries the login, and passes all other data on unchanged. It relies on
+// Write implements net.Conn. It adds the capability authentication_failure_close to the
+// start-ok frame, which carries the login, and passes all other data on unchanged. It relies on
 // the SDK writing that frame in one call, after the protocol header.
 func (a *capabilityWriter) Write(p []byte) (int, error) {
 	if a.loginWritten.Load() || len(p) == 0 || p[0] != frameMethod {

@@ -20,8 +20,9 @@ const (
 	surplusDelay  = time.Second
 	maxBufferTime = 5 * time.Minute
 
-	// maxSurplus is the most deliveries beyond the caller's credit that a flow
-	// tolerates without cancelling a consumer.
+	// maxSurplus limits how many deliveries a [flow] may prefetch beyond the credit without
+	// cancelling one of its consumers. The credit is the number of messages that the caller of
+	// Receive can take. See overdueLocked for the full rule.
 	maxSurplus = 64
 
 	// maxBufferBytes limits the total size of the buffered bodies once there are

@@ -43,8 +43,9 @@ func (st *standingConsumer) end() {
 	wake(st.more)
 }
 
-// takeStanding adds the buffered deliveries of the standing consumer to out. If
-// there are none, it waits for the first.
+// takeStanding adds deliveries to out from the buffer of the [standingConsumer], the AMQP
+// consumer that stays open between calls of Receive. If the buffer is empty, it waits for the
+// first delivery.
 func (r *receiver) takeStanding(ctx context.Context, c *channel, prefetch, most int, out *driver.Batch) error {
 	st, err := r.startStanding(ctx, c, prefetch)
 	if err != nil {

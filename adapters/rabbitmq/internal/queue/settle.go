@@ -219,7 +219,9 @@ func (s *settleCall) failUncopied(l *transfer, kind, cause error) {
 		op.Settlement.Action, op.Settlement.Delivery.ID, s.r.queue)}
 }
 
-// copyError returns the reason why a copy isn't known to be stored.
+// copyError returns the error kind and the cause for message i of the flight, which the broker
+// has not confirmed as stored. The message is a republished copy of a delivery, such as a copy
+// for a retry queue or a dead-letter topic.
 func (f *flight) copyError(i int) (kind, cause error) {
 	switch f.states[i] {
 	case returned:

@@ -35,7 +35,8 @@ func (p *repair) NeedsTopic() bool {
 // Warning returns the effect of the change on the messages that stay, if there is one.
 func (p *repair) Warning() string { return p.source.sideEffects().Removal }
 
-// ShownDestination returns the destination of m for a page.
+// ShownDestination returns the topic to which m is redriven, sanitized and shortened for
+// display. It returns "" for a delete.
 func (p *repair) ShownDestination(m *message) string {
 	return p.source.console.sanitizeLine(p.destination(m), maxTopic)
 }

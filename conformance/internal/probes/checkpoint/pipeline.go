@@ -391,7 +391,8 @@ func formatFirstFew(of []string) string {
 	return fmt.Sprintf("%q", of)
 }
 
-// The metrics that must count a loss.
+// A pipeline that detects a loss of its output must report a positive value for both of these
+// metrics.
 const (
 	metricAbortRate = "kafka_transaction_abort_rate" // the share of transactions that were aborted
 	metricLosses    = "pipeline_data_loss_total"

@@ -208,9 +208,10 @@ var recoveryProbe = bench.Probe{
 // could commit output that no checkpoint covers, abort output that a checkpoint does cover, or
 // repeat output.
 //
-// The pipeline numbers its messages. Successive processes get SIGKILL at each step of a
-// checkpoint and of a recovery, and the last process survives. The copies of each output show
-// what was committed, and its number shows what the state counted.
+// The pipeline counts the input messages in its state, and writes the current count into each
+// output message. Successive processes get SIGKILL at each step of a checkpoint and of a
+// recovery, and the last process survives. Each input must then have exactly one committed
+// output. A wrong count in an output shows that the state missed an input or counted one twice.
 func probeRecovery(ctx context.Context, b *bench.Bench) (err error) {
 	p, err := newPipelineBench(ctx, b, false, boundary.CheckpointRecovery)
 	if p == nil || err != nil {
