@@ -57,7 +57,7 @@ func formatAge(d time.Duration) string { return d.Round(time.Second).String() }
 
 func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-// formatMessageCount returns a number of messages in words.
+// formatMessageCount returns n with its unit, such as "1 message" or "1,200 messages".
 func formatMessageCount(n int64) string {
 	if n == 1 {
 		return "1 message"
