@@ -157,7 +157,8 @@ func (c *channel) lockForSettles(ctx context.Context) {
 }
 
 // markSettledLocked records a delivery as settled. It returns false if it was already
-// settled.
+// settled. The caller must send the delivery's frame before it unlocks c.mu, because a later
+// ack with the "multiple" flag covers every marked tag.
 func (c *channel) markSettledLocked(x *inFlightDelivery) bool {
 	if !c.tags.mark(x.d.DeliveryTag) {
 		return false
@@ -166,6 +167,23 @@ func (c *channel) markSettledLocked(x *inFlightDelivery) bool {
 		x.consumer.recordSettle()
 	}
 	return true
+}
+
+// requeueLocked requeues a delivery, unless it is settled. If failed is set, that counts as a
+// failed delivery (RMQ-F-15). If the channel is closing, the delivery stays unsettled, and the
+// close requeues it.
+func (c *channel) requeueLocked(x *inFlightDelivery, failed bool) {
+	// An error means that the channel is closing or closed.
+	_ = c.trySend(func() error {
+		switch {
+		case !c.markSettledLocked(x):
+			return nil
+		case failed:
+			return c.ch.Reject(x.d.DeliveryTag, true)
+		default:
+			return c.ch.Nack(x.d.DeliveryTag, false, true)
+		}
+	})
 }
 
 // releaseExpired requeues the deliveries whose lease has ended. The application
@@ -178,13 +196,9 @@ func (c *channel) releaseExpired(now time.Time) {
 		over := !s.lease.IsZero() && !now.Before(s.lease)
 		left := false
 		for i := range s.items {
-			tag := s.items[i].d.DeliveryTag
-			switch {
-			case c.tags.settled(tag):
-			case over && c.markSettledLocked(&s.items[i]):
-				// An error means that the channel is gone, and so is the lease.
-				_ = c.nack(tag, false, true)
-			default:
+			if over {
+				c.requeueLocked(&s.items[i], false)
+			} else if !c.tags.settled(s.items[i].d.DeliveryTag) {
 				left = true
 			}
 		}
@@ -199,11 +213,7 @@ func (c *channel) release(ds []inFlightDelivery) {
 	defer c.mu.Unlock()
 	c.s.socket.cork()
 	for i := range ds {
-		if c.markSettledLocked(&ds[i]) {
-			if c.nack(ds[i].d.DeliveryTag, false, true) != nil {
-				break // the channel has closed, which requeues them
-			}
-		}
+		c.requeueLocked(&ds[i], false)
 	}
 	_ = c.s.socket.uncork() // an error closes the connection, which requeues them
 }

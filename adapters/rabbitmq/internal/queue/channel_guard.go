@@ -69,11 +69,3 @@ func (c *guardedChannel) closeAfter(last func()) error {
 func (c *guardedChannel) cancelConsumer(tag string) error {
 	return c.request(func() error { return c.ch.Cancel(tag, false) })
 }
-
-func (c *guardedChannel) nack(tag uint64, multiple, requeue bool) error {
-	return c.trySend(func() error { return c.ch.Nack(tag, multiple, requeue) })
-}
-
-func (c *guardedChannel) reject(tag uint64, requeue bool) error {
-	return c.trySend(func() error { return c.ch.Reject(tag, requeue) })
-}

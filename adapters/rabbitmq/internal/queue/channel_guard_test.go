@@ -211,6 +211,35 @@ func TestAckDuringCommitLosesLease(t *testing.T) {
 	}
 }
 
+// A nack can't be sent during a commit, so the commit's acks must not cover its message.
+func TestCommitDoesNotAckAbortedDelivery(t *testing.T) {
+	virtually(t, func(t *testing.T, h *host) {
+		l := newSlowLink(t, h)
+		c := l.dial()
+		_, r, ds := receiveLeased(t, c, 3)
+		aborted, committed := beginWithAck(t, c, &ds[0]), beginWithAck(t, c, &ds[1])
+		if err := committed.Settle(t.Context(), []broker.Settlement{{Delivery: &ds[2]}}); err != nil {
+			t.Fatal(err)
+		}
+		reached := l.holdNext(wire.TxSelectOk, time.Second)
+		var commit sync.WaitGroup
+		defer commit.Wait()
+		commit.Go(func() {
+			if o, err := committed.Commit(t.Context()); o.State != broker.Confirmed || err != nil {
+				t.Error(o, err)
+			}
+		})
+		await(t, reached)
+		if err := aborted.Abort(t.Context()); err != nil {
+			t.Error(err)
+		}
+		commit.Wait()
+		if again := at.TryReceive(t, r, 3, time.Second); len(again) != 1 || again[0].ID != ds[0].ID {
+			t.Errorf("received %v, want only %s", at.IDs(again), ds[0].ID)
+		}
+	})
+}
+
 func TestReceiveWaitsForAbandonedCommit(t *testing.T) {
 	virtually(t, func(t *testing.T, h *host) {
 		l := newSlowLink(t, h)

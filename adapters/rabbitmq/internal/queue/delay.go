@@ -147,9 +147,7 @@ func (s *settleCall) nackAfterDelay(i int, x *inFlightDelivery) {
 			return
 		}
 		delete(c.timers, x)
-		if c.alive() && c.markSettledLocked(x) {
-			_ = c.reject(x.d.DeliveryTag, true) // on an error the channel has closed, which requeues it
-		}
+		c.requeueLocked(x, true)
 	})
 	what.Outcome.State = broker.Pending
 }
