@@ -21,6 +21,9 @@ import (
 type transaction struct {
 	t     *transactor
 	begun time.Time
+	// The producer ID and epoch with which the transaction began.
+	producer int64
+	epoch    int16
 
 	mu            sync.Mutex
 	ref           txnRef // where to look for its outcome
@@ -40,12 +43,19 @@ func (x *transaction) recordPosition(topic string, at broker.Position) {
 	x.ref.Topic, x.ref.Partition, x.ref.Offset = topic, at.Partition, int64(at.Offset)
 }
 
+// errEpochChanged means that franz-go requested a new epoch during a transaction. That aborts
+// the records written so far, although they were reported as stored (KAF-F-704).
+var errEpochChanged = errors.New("the producer's epoch changed during the transaction, which aborted its earlier messages")
+
 // recordProducerID records the transaction's producer ID and epoch. An error means that the ID is
-// unusable, so the transaction is certainly not committed.
+// unusable or has changed, so the transaction must not be committed.
 func (x *transaction) recordProducerID(ctx context.Context) error {
 	id, epoch, err := x.t.client().ProducerID(ctx)
 	if err != nil {
 		return err
+	}
+	if id != x.producer || epoch != x.epoch {
+		return errEpochChanged
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()

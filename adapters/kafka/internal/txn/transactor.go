@@ -171,13 +171,14 @@ func (t *transactor) Begin(ctx context.Context) (driver.Transaction, error) {
 	}
 	// Get the producer ID first, so that any request for a new epoch obeys ctx.
 	// BeginTransaction takes no context.
-	if _, _, err := t.client().ProducerID(ctx); err != nil {
+	id, epoch, err := t.client().ProducerID(ctx)
+	if err != nil {
 		return nil, t.classifyError(err, "begin on "+t.id)
 	}
 	if err := t.client().BeginTransaction(); err != nil {
 		return nil, t.classifyError(err, "begin on "+t.id)
 	}
-	x := &transaction{t: t, begun: time.Now(), inputs: map[*group.Receiver]*inputs{}}
+	x := &transaction{t: t, begun: time.Now(), producer: id, epoch: epoch, inputs: map[*group.Receiver]*inputs{}}
 	t.mu.Lock()
 	t.open, t.dirty = x, true
 	t.mu.Unlock()
