@@ -67,7 +67,8 @@ type Transaction interface {
 	//     queue.
 	//   - LeaseLost: nothing was committed, and the input messages are redelivered. The
 	//     error is ErrFenced, ErrAborted or, if an input's partition was reassigned,
-	//     ErrLeaseLost.
+	//     ErrLeaseLost. On Kafka, a transaction without outputs may still have acked
+	//     the inputs of its other partitions.
 	//   - Unknown with ErrUnknownOutcome: the response was lost. Call Resolve.
 	//   - Unknown with another error: nothing was done, and the transaction is unchanged.
 	//
