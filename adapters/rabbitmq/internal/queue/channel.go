@@ -48,6 +48,7 @@ type inFlightDelivery struct {
 	d        amqp.Delivery
 	ch       *channel
 	consumer *consumer // nil unless a flow received it
+	expired  bool      // its lease ended while it was unsettled; guarded by ch.mu
 
 	// These fields are set only on an ordered subscription that prefetches
 	// several messages (see keyOrder).
@@ -196,9 +197,12 @@ func (c *channel) releaseExpired(now time.Time) {
 		over := !s.lease.IsZero() && !now.Before(s.lease)
 		left := false
 		for i := range s.items {
-			if over {
-				c.requeueLocked(&s.items[i], false)
-			} else if !c.tags.settled(s.items[i].d.DeliveryTag) {
+			switch x := &s.items[i]; {
+			case c.tags.settled(x.d.DeliveryTag):
+			case over:
+				x.expired = true
+				c.requeueLocked(x, false)
+			default:
 				left = true
 			}
 		}

@@ -240,6 +240,29 @@ func TestCommitDoesNotAckAbortedDelivery(t *testing.T) {
 	})
 }
 
+// The lease ends while the dead letter's copy awaits its confirm, and a Receive requeues the
+// original.
+func TestSettleOfRequeuedDeliveryLosesLease(t *testing.T) {
+	virtually(t, func(t *testing.T, h *host) {
+		l := newSlowLink(t, h)
+		c := l.dial(config.ConsumerTimeout(shortLease)) // shorter than the broker's
+		e := rabbittest.Entity(t, c, func(e *broker.Entity) { e.DeadLetter = rabbittest.Entity(t, c).Topic })
+		at.Publish(t, at.OpenPublisher(t, c, e.Topic), rabbittest.Messages(1, 0)...)
+		r := at.OpenReceiver(t, c, e.Subscription)
+		d := at.ReceiveOne(t, r)
+		time.Sleep(shortLease / 2)
+		copied := l.holdNext(wire.BasicAck, shortLease)
+		var settle sync.WaitGroup
+		defer settle.Wait()
+		settle.Go(func() { at.WantStates(t, at.Settle(t, r, broker.DeadLetter, *d), broker.LeaseLost) })
+		await(t, copied)
+		time.Sleep(shortLease/2 + time.Second)
+		if again := at.ReceiveOne(t, r); again.ID != d.ID {
+			t.Errorf("received %s, want %s", again.ID, d.ID)
+		}
+	})
+}
+
 func TestReceiveWaitsForAbandonedCommit(t *testing.T) {
 	virtually(t, func(t *testing.T, h *host) {
 		l := newSlowLink(t, h)

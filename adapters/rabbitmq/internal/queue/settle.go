@@ -263,6 +263,10 @@ func (s *settleCall) writeFrames(ctx context.Context) {
 			s.rest = append(s.rest, st)
 		case !alive:
 			op.Settlement.Outcome = s.r.leaseLostOutcome(op.Settlement)
+		case s.delivery(st.op).expired:
+			what := op.Settlement
+			what.Outcome = broker.Outcome{State: broker.LeaseLost, Err: broker.Errorf(broker.ErrLeaseLost, nil,
+				"%s %q on %s: the lease ended during the call", what.Action, what.Delivery.ID, s.r.queue)}
 		case !c.markSettledLocked(s.delivery(st.op)):
 			// The delivery is already settled, which happens only if package driver's
 			// check for stale and repeated settles is disabled. Send nothing, because

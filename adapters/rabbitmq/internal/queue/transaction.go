@@ -178,11 +178,13 @@ func (x *transaction) end() {
 func (x *transaction) Abort(context.Context) error {
 	x.end()
 	if len(x.in) > 0 {
-		back := make([]inFlightDelivery, len(x.in))
+		c, back := x.in[0].ch, make([]inFlightDelivery, len(x.in))
+		c.mu.Lock()
 		for i, h := range x.in {
 			back[i] = *h
 		}
-		x.in[0].ch.release(back)
+		c.mu.Unlock()
+		c.release(back)
 	}
 	return nil
 }
