@@ -47,7 +47,8 @@ type Transaction interface {
 	Publish(ctx context.Context, topic string, msgs ...Message) ([]Receipt, error)
 	// Settle adds Ack and DeadLetter settlements to the transaction. The copy of a
 	// dead-lettered message is published within the transaction. Nack and Extend return
-	// ErrUnsupported; call them on the receiver instead.
+	// ErrUnsupported; call them on the receiver instead. On Kafka, if a DeadLetter returns
+	// ErrUnknownOutcome, the transaction can only be aborted.
 	//
 	// The deliveries must come from receivers on the Transactor's connection. Each Outcome
 	// is Pending until the transaction ends. After that, repeating the same settle on the
@@ -67,8 +68,10 @@ type Transaction interface {
 	//     queue.
 	//   - LeaseLost: nothing was committed, and the input messages are redelivered. The
 	//     error is ErrFenced, ErrAborted or, if an input's partition was reassigned,
-	//     ErrLeaseLost. On Kafka, a transaction without outputs may still have acked
-	//     the inputs of its other partitions.
+	//     ErrLeaseLost. On Kafka, if the transaction has no outputs, some inputs may be
+	//     acked despite ErrLeaseLost.
+	//   - Unknown with ErrConflict: a publish failed. Call Abort. Test for this error
+	//     first, because it can wrap the publish's ErrUnknownOutcome.
 	//   - Unknown with ErrUnknownOutcome: the response was lost. Call Resolve.
 	//   - Unknown with another error: nothing was done, and the transaction is unchanged.
 	//

@@ -8,12 +8,14 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/adapters/kafka/internal/client"
 	"github.com/onceline/onceline/adapters/kafka/internal/group"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/bubbletest"
 	"github.com/onceline/onceline/localstack"
 )
 
@@ -273,4 +275,36 @@ func TestTxnInputsAloneResolveAfterAnUnknownCommit(t *testing.T) {
 	if o, err := tx.Resolve(ctx); o.State != broker.Confirmed || committedAt(t, conn, "g", 0) != 1 {
 		t.Errorf("resolved: %v (%v)", o.State, err)
 	}
+}
+
+// The copy may still be stored, but its input is not acked, so a commit would be partial.
+func TestTxnCannotCommitAfterUnknownDeadLetter(t *testing.T) {
+	t.Parallel()
+	bubbletest.Run(t, func(t *testing.T) {
+		c, network := virtualCluster(t, kfake.SeedTopics(1, "out", "dead"))
+		conn := dial(t, c, network, func(o *Options) { o.DeadLetter = "dead" })
+		at.Publish(t, at.OpenPublisher(t, conn, "t"), messages(1, 0)...)
+		d := at.ReceiveOne(t, at.OpenReceiver(t, conn, "t/g"))
+		x, err := broker.OpenTransactor(t.Context(), conn, "x")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer at.Close(t, x)
+		tx := begin(t, x)
+		publishIn(t, tx, "out", messages(1, 1)...)
+		c.ControlKey(kmsg.Produce.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
+			c.DropControl()
+			c.SleepControl(func() { time.Sleep(2 * time.Second) })
+			return nil, nil, false
+		})
+		err = tx.Settle(at.Context(t, time.Second), []broker.Settlement{{Delivery: d, Action: broker.DeadLetter, Reason: "bad"}})
+		time.Sleep(2 * time.Second) // the broker stores the copy
+		at.WantErr(t, err, broker.ErrUnknownOutcome)
+		_, err = tx.Prepare(t.Context())
+		at.WantErr(t, err, broker.ErrConflict)
+		at.WantErr(t, commitTx(t, tx, broker.Unknown), broker.ErrConflict)
+		if err := tx.Abort(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
 }

@@ -161,8 +161,8 @@ func (x *transaction) addGroup(ctx context.Context, group string) error {
 }
 
 // commitOffsetsOnly commits the inputs of a transaction without outputs as ordinary offsets.
-// That is not atomic: if a partition is revoked meanwhile, the outcome is LeaseLost, but the
-// other partitions' inputs may stay acked.
+// That is not atomic: if a partition is revoked meanwhile, the outcome is LeaseLost, but some
+// inputs may stay acked.
 func (x *transaction) commitOffsetsOnly(ctx context.Context) broker.Outcome {
 	if err := x.checkInputs(); err != nil {
 		return x.offsetsRefusedOutcome(ctx, err)

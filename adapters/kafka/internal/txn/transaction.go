@@ -30,8 +30,8 @@ type transaction struct {
 	epochRequests int64  // the transactor's epochRequests count when ref was set
 	inputs        map[*group.Receiver]*inputs
 	offsetsOnly   bool // committed as plain offsets: nothing was published
-	// refusal is the first error with which a broker has refused one of its messages.
-	refusal error
+	// publishErr is the first publish error after which only Abort is allowed.
+	publishErr error
 }
 
 // recordPosition stores the position of one of the transaction's records, from which its
@@ -70,24 +70,22 @@ func (x *transaction) published() bool {
 	return x.ref.Topic != ""
 }
 
-// requireAbort records that a broker refused one of the transaction's messages,
-// so that the transaction can only be aborted. Kafka itself would commit the
-// other messages and the inputs without the refused one.
-func (x *transaction) requireAbort(refusal error) {
+// requireAbort records a publish error after which the transaction can only be
+// aborted. Kafka itself would commit whatever part of it was stored.
+func (x *transaction) requireAbort(err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.refusal = cmp.Or(x.refusal, refusal)
+	x.publishErr = cmp.Or(x.publishErr, err)
 }
 
-// checkComplete returns ErrConflict if a broker has refused one of the
-// transaction's messages.
+// checkComplete returns ErrConflict if requireAbort was called.
 func (x *transaction) checkComplete(what string) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.refusal == nil {
+	if x.publishErr == nil {
 		return nil
 	}
-	return broker.Errorf(broker.ErrConflict, x.refusal, "%s on %s: a publish failed; the transaction can only be aborted", what, x.t.id)
+	return broker.Errorf(broker.ErrConflict, x.publishErr, "%s on %s: a publish failed; the transaction can only be aborted", what, x.t.id)
 }
 
 // Commit implements driver.Transaction.

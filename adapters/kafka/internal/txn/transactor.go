@@ -96,7 +96,9 @@ func Open(ctx context.Context, c *client.Cluster, producers *producer.Pool, id s
 
 func scopeNote(settles, raises bool) string {
 	note := "Covers the records and offsets of one Kafka cluster, and no write to any other system (KAF-F-14)."
-	if !settles {
+	if settles {
+		note += " A transaction without outputs commits plain offsets, so a rebalance can leave only some of its inputs acked."
+	} else {
 		note += " A share group's acks can't be part of a transaction (KAF-F-52)."
 	}
 	if !raises {
@@ -301,9 +303,14 @@ type publisher struct {
 	t     *transactor
 	topic string
 	// deadLetters is set if it publishes dead-letter copies. A refused copy leaves its input
-	// unsettled, so the transaction can still be committed.
+	// unsettled, so the transaction can still be committed. After a copy with an Unknown verdict
+	// it can't, because the copy might be committed without its input's ack.
 	deadLetters bool
 }
+
+// errUnknownCopy replaces the copy's ErrUnknownOutcome, which from Commit would mean that the
+// commit was sent.
+var errUnknownCopy = errors.New("a dead-letter copy may have been stored without its input's ack")
 
 // Publish implements driver.Publisher.
 func (p *publisher) Publish(ctx context.Context, msgs []broker.Message, receipts []broker.Receipt) {
@@ -317,8 +324,11 @@ func (p *publisher) Publish(ctx context.Context, msgs []broker.Message, receipts
 	p.Publisher.Publish(ctx, msgs, receipts)
 	for i := range receipts {
 		r := &receipts[i]
-		if !p.deadLetters && p.refusedByBroker(&msgs[i], r) {
+		switch {
+		case !p.deadLetters && p.refusedByBroker(&msgs[i], r):
 			x.requireAbort(r.Err)
+		case p.deadLetters && r.Verdict == broker.Unknown:
+			x.requireAbort(errUnknownCopy)
 		}
 		if r.Verdict == broker.Stored {
 			x.recordPosition(p.topic, r.Position)
