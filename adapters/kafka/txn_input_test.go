@@ -308,3 +308,34 @@ func TestTxnCannotCommitAfterUnknownDeadLetter(t *testing.T) {
 		}
 	})
 }
+
+// The new owner gets the input again, so its copy must not be committed.
+func TestTxnAbortsIfPartitionIsRevokedDuringDeadLetter(t *testing.T) {
+	t.Parallel()
+	bubbletest.Run(t, func(t *testing.T) {
+		c, network := virtualCluster(t, kfake.SeedTopics(1, "dead"))
+		conn := dial(t, c, network, func(o *Options) { o.DeadLetter = "dead" })
+		at.Publish(t, at.OpenPublisher(t, conn, "t"), messages(1, 0)...)
+		rcv := at.OpenReceiver(t, conn, "t/g")
+		d := at.ReceiveOne(t, rcv)
+		x, err := broker.OpenTransactor(t.Context(), conn, "x")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer at.Close(t, x)
+		tx := begin(t, x)
+		c.ControlKey(kmsg.Produce.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
+			c.DropControl()
+			c.SleepControl(func() {
+				evict(t, conn, rcv, "g")
+				time.Sleep(5 * time.Second) // the next heartbeat reveals the eviction
+			})
+			return nil, nil, false
+		})
+		_ = tx.Settle(t.Context(), []broker.Settlement{{Delivery: d, Action: broker.DeadLetter, Reason: "bad"}})
+		at.WantErr(t, commitTx(t, tx, broker.LeaseLost), broker.ErrLeaseLost)
+		if ds := at.TryReceive(t, at.OpenReceiver(t, conn, "dead/g2"), 1, 10*time.Second); len(ds) > 0 {
+			t.Error("the copy was committed")
+		}
+	})
+}

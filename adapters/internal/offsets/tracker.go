@@ -164,18 +164,22 @@ func (t *Tracker[R]) Nack(e *Entry[R], delay time.Duration) {
 	t.schedule(e)
 }
 
-// Rewind makes e's handle stale and redelivers e at once, like a Nack without a delay, but
-// doesn't block later records of e's key. Entries that are rewound in the order of their
-// offsets are redelivered as a batch, before any entry that was never delivered.
-func (t *Tracker[R]) Rewind(e *Entry[R]) {
-	switch {
-	case e.obsolete():
-	case t.queueOf(e) != nil:
-		t.Nack(e, 0)
-	default:
-		e.Handle++
-		t.urgent.push(e)
+// Rewind makes the entries' handles stale and redelivers the entries at once, like a Nack
+// without a delay, but doesn't block later records of their keys. Pass each partition's
+// entries in the order of their offsets. All entries that await redelivery are then delivered
+// in that order, before any entry that was never delivered.
+func (t *Tracker[R]) Rewind(entries ...*Entry[R]) {
+	for _, e := range entries {
+		switch {
+		case e.obsolete():
+		case t.queueOf(e) != nil:
+			t.Nack(e, 0)
+		default:
+			e.Handle++
+			t.urgent.push(e)
+		}
 	}
+	slices.SortStableFunc(t.urgent, func(a, b *Entry[R]) int { return cmp.Compare(a.Offset, b.Offset) })
 }
 
 // schedule queues e for Next, either now or when its nack delay ends.

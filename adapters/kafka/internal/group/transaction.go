@@ -64,6 +64,15 @@ func (in *Inputs) Add(op *driver.Op) broker.Outcome {
 	return broker.Outcome{State: broker.Pending}
 }
 
+// Remove undoes an Add that returned Pending. The delivery stays in flight.
+func (in *Inputs) Remove(op *driver.Op) {
+	in.r.mu.Lock()
+	defer in.r.mu.Unlock()
+	e := op.Token.Ref.(*entry)
+	e.Record.txn = nil
+	in.entries = slices.DeleteFunc(in.entries, func(other *entry) bool { return other == e })
+}
+
 // Check returns ErrLeaseLost if a partition was revoked, and ErrInvalid if an unsettled
 // message precedes one of the inputs.
 func (in *Inputs) Check() error {
@@ -204,6 +213,7 @@ func (in *Inputs) Finish(committed bool) {
 	slices.SortFunc(in.entries, func(a, b *entry) int {
 		return cmp.Or(cmp.Compare(a.Record.part.id, b.Record.part.id), cmp.Compare(a.Offset, b.Offset))
 	})
+	var aborted []*entry
 	for _, e := range in.entries {
 		if e.Record.txn != in {
 			continue
@@ -216,13 +226,15 @@ func (in *Inputs) Finish(committed bool) {
 			r.tracker.Settle(e)
 		} else {
 			r.setQueuedLocked(e, true)
-			r.tracker.Rewind(e)
+			aborted = append(aborted, e)
 		}
 	}
 	if committed {
 		for p, at := range in.sent {
 			p.committed = max(p.committed, at.Offset)
 		}
+	} else {
+		r.tracker.Rewind(aborted...)
 	}
 	r.signal()
 }

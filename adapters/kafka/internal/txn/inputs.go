@@ -40,13 +40,16 @@ func (x *transaction) Settle(ctx context.Context, r driver.Receiver, ops []drive
 	x.mu.Unlock()
 	for i := range ops {
 		op := &ops[i]
-		if op.Settlement.Action == broker.DeadLetter {
+		// Add the input before its copy is published. If the partition is revoked in between,
+		// the commit then fails, instead of committing the copy without the ack.
+		o := in.Add(op)
+		if o.State == broker.Pending && op.Settlement.Action == broker.DeadLetter {
 			if err := x.deadLetter(ctx, g, op); err != nil {
-				op.Settlement.Outcome.Err = err
-				continue
+				in.Remove(op)
+				o = broker.Outcome{Err: err}
 			}
 		}
-		op.Settlement.Outcome = in.Add(op)
+		op.Settlement.Outcome = o
 	}
 }
 
