@@ -97,7 +97,8 @@ type Scope struct {
 	Publishes, Settles bool
 	// Atomic is true if a transaction takes effect completely or not at all, even if the
 	// broker crashes during the commit. Otherwise Note describes how it can be applied in
-	// part.
+	// part. Kafka reports true, but its Note states an exception for transactions without
+	// outputs.
 	Atomic bool
 	// Isolated is true if Onceline's receivers see a transaction's messages only after it
 	// is committed, unless they were opened to read uncommitted messages.

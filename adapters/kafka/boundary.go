@@ -130,7 +130,7 @@ func sharedEntries() map[boundary.Claim]boundary.Entry {
 			Note: "A stalled consumer's late ack is refused, but its effect has already happened. A stored position with compare-and-set prevents the second effect."},
 
 		boundary.TxnAtomic: {Declared: boundary.AllOrNone, Documented: boundary.AllOrNone, Sources: []string{"KAF-F-14", "KAF-F-18", "KAF-F-19", "KAF-F-28"},
-			Note: "A transaction is committed completely or not at all. There are two exceptions. With transaction.version 1, a delayed request can land in a later transaction. A transaction without outputs commits plain offsets, so a rebalance can leave only some of its inputs acked."},
+			Note: "A transaction is committed completely or not at all. There are two exceptions. With transaction.version 1, a delayed request can land in a later transaction. With a consumer group, a transaction without outputs commits plain offsets, so a rebalance can leave only some of its inputs acked."},
 		boundary.TxnCommitUnknown: {Declared: boundary.Resolved, Sources: []string{"KAF-F-301"},
 			Note: "If the response to a commit is lost, the adapter learns the outcome by repeating the commit with the same producer ID and epoch. If another process has taken over the transactional ID, the adapter reads the transaction's marker in the log instead."},
 		boundary.TxnExternalEffect: {Declared: boundary.Twice, Documented: boundary.Twice, Sources: []string{"KAF-F-14"},
