@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,14 +16,15 @@ type processor struct {
 	x            Transactor
 	h            ProcessHandler
 	o            ProcessOptions
-	size         int // the size of the next batch
+	size         int        // the size of the next batch
+	kept         []Delivery // a batch whose Begin failed, and that is retried next
 	attempts     attempts
 	toDeadLetter map[string]string // messages to dead-letter at their next delivery: messageKey to reason
 	failures     int               // consecutive failures
 	minPause     time.Duration     // the least pause before the next batch, set by Postpone
 }
 
-// errAgain ends a batch whose inputs will be redelivered. ErrorHook has already got the cause.
+// errAgain ends a batch whose inputs will be retried. ErrorHook has already got the cause.
 var errAgain = errors.New("again")
 
 func (p *processor) run(ctx context.Context) error {
@@ -33,8 +35,9 @@ func (p *processor) run(ctx context.Context) error {
 		time.AfterFunc(p.o.DrainTimeout, func() { cancel(errDrained) })
 	})
 	defer stop()
+	defer func() { p.nackAll(life, p.kept) }()
 	for ctx.Err() == nil {
-		ds, err := p.r.Receive(ctx, p.size)
+		ds, err := p.nextBatch(ctx)
 		switch {
 		case len(ds) > 0:
 			err = p.batch(life, ds)
@@ -63,14 +66,29 @@ func (p *processor) run(ctx context.Context) error {
 	return nil
 }
 
-// batch processes ds in one transaction. It returns errAgain if they will be redelivered. Any
+// nextBatch returns the kept batch, or receives a new one.
+func (p *processor) nextBatch(ctx context.Context) ([]Delivery, error) {
+	if ds := p.kept; ds != nil {
+		p.kept = nil
+		return ds, nil
+	}
+	return p.r.Receive(ctx, p.size)
+}
+
+// batch processes ds in one transaction. It returns errAgain if they will be retried. Any
 // other error ends Process.
 func (p *processor) batch(life context.Context, ds []Delivery) error {
 	ctx, cancel := context.WithTimeout(life, p.timeLimit(ds))
 	defer cancel()
 	tx, err := p.x.Begin(ctx)
 	if err != nil {
-		p.nackAll(life, ds)
+		// A delivery without a lease is kept, because a nack can fail for the same reason as
+		// Begin, and no expiry would then redeliver it.
+		if ds[0].Lease.IsZero() {
+			p.kept = ds
+		} else {
+			p.nackAll(life, ds)
+		}
 		if errors.Is(err, ErrFenced) || final(err) || errors.Is(err, ErrUnknownOutcome) {
 			return err
 		}
@@ -78,7 +96,10 @@ func (p *processor) batch(life context.Context, ds []Delivery) error {
 		return errAgain
 	}
 	in, err := p.settleInputs(ctx, tx, ds)
-	if err == nil && len(in) > 0 {
+	if err != nil {
+		return p.abortAfterFailedSettle(life, tx, in, err)
+	}
+	if len(in) > 0 {
 		err = p.handle(ctx, tx, in)
 	}
 	if err != nil {
@@ -100,7 +121,8 @@ func (p *processor) timeLimit(ds []Delivery) time.Duration {
 }
 
 // settleInputs settles the inputs in the transaction before they are handled. It returns the
-// inputs to handle, without those that are dead-lettered or whose lease is lost.
+// inputs to handle, without those that are dead-lettered or whose lease is lost. If it returns
+// an error, it returns the inputs that could not be settled instead.
 func (p *processor) settleInputs(ctx context.Context, tx Transaction, ds []Delivery) ([]Delivery, error) {
 	ss := make([]Settlement, len(ds))
 	for i := range ds {
@@ -111,6 +133,8 @@ func (p *processor) settleInputs(ctx context.Context, tx Transaction, ds []Deliv
 	}
 	_ = tx.Settle(ctx, ss) // the outcomes are checked below
 	in := make([]Delivery, 0, len(ds))
+	var failed []Delivery
+	var first error
 	for i := range ss {
 		switch o := &ss[i].Outcome; {
 		case o.State == Pending && ss[i].Action == Ack:
@@ -121,12 +145,41 @@ func (p *processor) settleInputs(ctx context.Context, tx Transaction, ds []Deliv
 		case ss[i].Action == DeadLetter:
 			// The message couldn't be dead-lettered, so the handler gets it again.
 			delete(p.toDeadLetter, messageKey(&ds[i]))
-			return nil, fmt.Errorf("dead-letter %q: %w", ds[i].ID, o.Err)
+			failed, first = append(failed, ds[i]), cmp.Or(first, fmt.Errorf("dead-letter %q: %w", ds[i].ID, o.Err))
 		default:
-			return nil, o.Err
+			failed, first = append(failed, ds[i]), cmp.Or(first, o.Err)
 		}
 	}
+	if first != nil {
+		return failed, first
+	}
 	return in, nil
+}
+
+// abortAfterFailedSettle aborts tx after the inputs ds could not be settled in it. An abort
+// redelivers only the transaction's own inputs, so ds are first added as acks. A nack would
+// redeliver them out of order, or retry a failed dead letter at the delivery limit.
+func (p *processor) abortAfterFailedSettle(life context.Context, tx Transaction, ds []Delivery, cause error) error {
+	ctx, cancel := context.WithTimeout(life, p.o.DrainTimeout)
+	defer cancel()
+	ss := make([]Settlement, len(ds))
+	for i := range ds {
+		ss[i].Delivery = &ds[i]
+	}
+	ackErr := tx.Settle(ctx, ss)
+	var refused []Delivery
+	for i := range ss {
+		if ss[i].Outcome.State == Unknown {
+			refused = append(refused, ds[i])
+		}
+	}
+	err := p.abort(life, tx)
+	p.nackAll(life, refused)
+	if final(ackErr) { // no transaction of x can contain these inputs
+		return ackErr
+	}
+	p.o.ErrorHook(fmt.Errorf("process: %w", cause))
+	return err
 }
 
 // handle runs the handler and publishes what it returns.
@@ -232,6 +285,9 @@ func (p *processor) abort(life context.Context, tx Transaction) error {
 
 // nackAll nacks deliveries that are in no transaction.
 func (p *processor) nackAll(life context.Context, ds []Delivery) {
+	if len(ds) == 0 {
+		return
+	}
 	ctx, cancel := context.WithTimeout(life, p.o.DrainTimeout)
 	defer cancel()
 	ss := make([]Settlement, len(ds))
@@ -272,6 +328,11 @@ func (p *processor) commit(ctx, life context.Context, tx Transaction, ds []Deliv
 		return errAgain
 	}
 	// The commit had no effect.
+	if errors.Is(err, ErrInvalid) {
+		// On Kafka, the batch skipped a message that waits for its key, and an offset commit
+		// can't skip one. The oldest input is redelivered first, and can be committed alone.
+		p.size = 1
+	}
 	p.o.ErrorHook(fmt.Errorf("process: %w", err))
 	return p.abort(life, tx)
 }

@@ -351,3 +351,23 @@ func TestProcessDeadLetters(t *testing.T) {
 		})
 	}
 }
+
+// No retry can ack these deliveries, so Process must return and release them.
+func TestProcessReturnsIfReceiverIsOnAnotherConnection(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		l := newLoop(t)
+		l.feed(3)
+		x, err := broker.OpenTransactor(t.Context(), l.b.Conn(), "other")
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if err := broker.Process(ctx, l.rcv, x, echo, broker.ProcessOptions{ErrorHook: l.hook}); !errors.Is(err, broker.ErrInvalid) {
+			t.Errorf("Process returned %v, want ErrInvalid", err)
+		}
+		if ds := l.rest("in/p"); len(ds) != 3 {
+			t.Errorf("%d inputs were released, want 3", len(ds))
+		}
+	})
+}
