@@ -138,8 +138,8 @@ func (o ProcessOptions) withDefaults(s Scope) (ProcessOptions, error) {
 //
 // When ctx ends, Process stops receiving, finishes and commits the current batch within
 // DrainTimeout, and returns nil. It returns ErrFenced if another instance has opened a
-// transactor with x's ID. A permanent error of Receive ends it, as it ends [Consume]. So does a
-// receiver whose deliveries x can't ack, with ErrUnsupported or ErrInvalid.
+// transactor with x's ID. A permanent error of Receive ends it, as it ends [Consume]. If x
+// can't ack r's deliveries, Process returns ErrUnsupported or ErrInvalid.
 func Process(ctx context.Context, r Receiver, x Transactor, h ProcessHandler, o ProcessOptions) error {
 	if r == nil || x == nil || h == nil {
 		return Errorf(ErrInvalid, nil, "process: a receiver, a transactor and a handler are required")

@@ -158,7 +158,7 @@ func (p *processor) settleInputs(ctx context.Context, tx Transaction, ds []Deliv
 
 // abortAfterFailedSettle aborts tx after the inputs ds could not be settled in it. An abort
 // redelivers only the transaction's own inputs, so ds are first added as acks. A nack would
-// redeliver them out of order, or retry a failed dead letter at the delivery limit.
+// redeliver them out of order on Kafka, or retry a failed dead letter at the delivery limit.
 func (p *processor) abortAfterFailedSettle(life context.Context, tx Transaction, ds []Delivery, cause error) error {
 	ctx, cancel := context.WithTimeout(life, p.o.DrainTimeout)
 	defer cancel()
@@ -175,7 +175,7 @@ func (p *processor) abortAfterFailedSettle(life context.Context, tx Transaction,
 	}
 	err := p.abort(life, tx)
 	p.nackAll(life, refused)
-	if final(ackErr) { // no transaction of x can contain these inputs
+	if final(ackErr) { // for example, the transactor is closed or on another connection
 		return ackErr
 	}
 	p.o.ErrorHook(fmt.Errorf("process: %w", cause))

@@ -371,3 +371,29 @@ func TestProcessReturnsIfReceiverIsOnAnotherConnection(t *testing.T) {
 		}
 	})
 }
+
+func TestProcessKeepsOrderAfterFailedDeadLetter(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		l := newLoop(t)
+		err := l.c.Ensure(t.Context(), broker.Entity{Topic: "in", Subscription: "in/no-dead-letters"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if l.rcv, err = l.c.OpenReceiver(t.Context(), "in/no-dead-letters"); err != nil {
+			t.Fatal(err)
+		}
+		l.feed(6)
+		failed := false
+		out, _ := l.run(func(ctx context.Context, in []broker.Delivery) ([]broker.Output, error) {
+			if !failed {
+				failed = true
+				return nil, broker.FailedAt(0, broker.Poison(errors.New("bad")))
+			}
+			return echo(ctx, in)
+		}, broker.ProcessOptions{}, 6, 0)
+		inOrder(t, out)
+		if !l.saw(broker.ErrUnsupported) {
+			t.Errorf("the failed dead letter was not reported: %v", l.errs)
+		}
+	})
+}

@@ -1,8 +1,10 @@
 package memory
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
@@ -182,9 +184,10 @@ func (x *transaction) obstacleLocked() error {
 }
 
 // undoLocked aborts the transaction and releases its input messages, in the order in which they
-// were settled.
+// were delivered.
 func (x *transaction) undoLocked(now int64) {
 	x.t.c.b.holders[x.t.id].endLocked(x.number, false)
+	slices.SortFunc(x.in, func(a, b input) int { return cmp.Compare(a.grant.number, b.grant.number) })
 	for _, in := range x.in {
 		g := in.grant
 		g.joined = false

@@ -166,8 +166,8 @@ func (t *Tracker[R]) Nack(e *Entry[R], delay time.Duration) {
 
 // Rewind makes the entries' handles stale and redelivers the entries at once, like a Nack
 // without a delay, but doesn't block later records of their keys. Pass each partition's
-// entries in the order of their offsets. All entries that await redelivery are then delivered
-// in that order, before any entry that was never delivered.
+// entries in the order of their offsets. The entries that are ready for redelivery are then
+// delivered in that order, before any entry that was never delivered.
 func (t *Tracker[R]) Rewind(entries ...*Entry[R]) {
 	for _, e := range entries {
 		switch {
