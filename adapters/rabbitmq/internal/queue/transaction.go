@@ -1,8 +1,10 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -184,6 +186,8 @@ func (x *transaction) Abort(context.Context) error {
 			back[i] = *h
 		}
 		c.mu.Unlock()
+		// A quorum queue redelivers in requeue order (RMQ-F-451).
+		slices.SortFunc(back, func(a, b inFlightDelivery) int { return cmp.Compare(a.d.DeliveryTag, b.d.DeliveryTag) })
 		c.release(back)
 	}
 	return nil

@@ -202,3 +202,53 @@ func TestTxnProcess(t *testing.T) {
 		}
 	})
 }
+
+// A quorum queue redelivers messages in the order in which they are requeued (RMQ-F-451).
+func TestTxnAbortRequeuesInDeliveryOrder(t *testing.T) {
+	onHosts(t, func(t *testing.T, _ *host, c broker.Conn) {
+		in := rabbittest.Entity(t, c)
+		at.Publish(t, at.OpenPublisher(t, c, in.Topic), rabbittest.Messages(3, 0)...)
+		rcv := at.OpenReceiver(t, c, in.Subscription)
+		x, err := broker.OpenTransactor(t.Context(), c, "x")
+		if err != nil {
+			t.Fatal(err)
+		}
+		ds := at.Receive(t, rcv, 3)
+		tx := begin(t, x)
+		if err := tx.Settle(t.Context(), []broker.Settlement{{Delivery: &ds[1]}, {Delivery: &ds[2]}, {Delivery: &ds[0]}}); err != nil {
+			t.Fatal(err)
+		}
+		if err := tx.Abort(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		for i, d := range at.Receive(t, rcv, 3) {
+			if d.ID != ds[i].ID {
+				t.Errorf("redelivery %d is %q, want %q", i, d.ID, ds[i].ID)
+			}
+		}
+	})
+}
+
+func TestProcessRejectsOrderedSubscription(t *testing.T) {
+	onHosts(t, func(t *testing.T, _ *host, c broker.Conn) {
+		in := rabbittest.Entity(t, c, func(e *broker.Entity) { e.Ordered = true })
+		at.Publish(t, at.OpenPublisher(t, c, in.Topic), broker.Message{ID: "a", Key: "k"})
+		rcv := at.OpenReceiver(t, c, in.Subscription)
+		x, err := broker.OpenTransactor(t.Context(), c, "x")
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), at.Timeout)
+		defer cancel()
+		err = broker.Process(ctx, rcv, x, func(context.Context, []broker.Delivery) ([]broker.Output, error) {
+			t.Error("the handler ran")
+			return nil, nil
+		}, broker.ProcessOptions{Torn: true})
+		if !errors.Is(err, broker.ErrUnsupported) {
+			t.Errorf("Process returned %v, want ErrUnsupported", err)
+		}
+		if d := at.Receive(t, rcv, 1)[0]; d.ID != "a" {
+			t.Errorf("redelivered %q, want the input", d.ID)
+		}
+	})
+}
