@@ -9,8 +9,8 @@ import (
 	"github.com/onceline/onceline/broker"
 )
 
-// Copies drains a subscription and returns how often each ID was delivered. To find the end, it
-// publishes a sentinel message. It then acks all deliveries until the sentinel has arrived and
+// Copies drains a subscription and returns the number of messages with each ID. To find the end,
+// it publishes a sentinel message. It then acks all deliveries until the sentinel has arrived and
 // nothing more follows. The sentinel can overtake other messages, so Copies waits longer if a
 // message in expected is still missing.
 func (b *Bench) Copies(ctx context.Context, p broker.Publisher, r broker.Receiver, expected ...broker.Message) (map[string]int, error) {
@@ -22,9 +22,13 @@ func (b *Bench) Copies(ctx context.Context, p broker.Publisher, r broker.Receive
 	return copies, err
 }
 
-// Drain receives and acks all messages of a subscription, and calls each for every delivery. To
+// Drain receives and acks all messages of a subscription, and calls each for every message. To
 // find the end, it publishes a sentinel message, which it doesn't pass to each. After the
 // sentinel, Drain waits longer for further messages as long as complete returns false.
+//
+// A message that arrives again at the same position with another attempt number is a redelivery,
+// not a second stored copy, so Drain skips it. For example, moto can return one message to two
+// concurrent requests.
 func (b *Bench) Drain(ctx context.Context, p broker.Publisher, r broker.Receiver, each func(d *broker.Delivery), complete func() bool) error {
 	last, sentinelArrived, others := b.Message(), false, 0
 	if _, err := b.MustPublish(ctx, p, last); err != nil {
@@ -40,6 +44,7 @@ func (b *Bench) Drain(ctx context.Context, p broker.Publisher, r broker.Receiver
 		limit += b.Target.Session
 	}
 	deadline, seen := time.Now().Add(limit), map[string]bool{}
+	attempts := firstAttempts{}
 	for {
 		within := time.Until(deadline)
 		switch {
@@ -74,11 +79,36 @@ func (b *Bench) Drain(ctx context.Context, p broker.Publisher, r broker.Receiver
 				continue
 			}
 			others++
-			each(&ds[i])
+			if !attempts.redelivered(&ds[i]) {
+				each(&ds[i])
+			}
 		}
 	}
 	if !sentinelArrived {
 		return fmt.Errorf("the sentinel message %q, which marks the end of the queue, never arrived; other deliveries: %d", last.ID, others)
 	}
 	return nil
+}
+
+// storedMessage identifies one stored copy of a message.
+type storedMessage struct {
+	id       string
+	position broker.Position
+}
+
+// firstAttempts holds the attempt number with which each stored message first arrived.
+type firstAttempts map[storedMessage]int
+
+// redelivered records d, and reports whether its message has already arrived with another attempt
+// number. Without a position, a redelivery can't be told from a copy, so it returns false.
+func (a firstAttempts) redelivered(d *broker.Delivery) bool {
+	if d.Position == (broker.Position{}) {
+		return false
+	}
+	m := storedMessage{d.ID, d.Position}
+	first, known := a[m]
+	if !known {
+		a[m] = d.Attempt.Number
+	}
+	return known && first != d.Attempt.Number
 }
