@@ -90,16 +90,19 @@ type stepLogger = func(format string, args ...any)
 func (d disturbance) inSync(ctx context.Context, e broker.Entity, nodes int) (servers.Replication, error) {
 	ctx, cancel := context.WithTimeout(ctx, syncPatience)
 	defer cancel()
+	var cause error
 	for {
 		r, err := d.holders(ctx, e)
 		switch {
 		case err == nil && r.InSync >= nodes:
 			return r, nil
 		case err == nil:
-			err = fmt.Errorf("only %d of %d nodes are in sync", r.InSync, nodes)
+			cause = fmt.Errorf("only %d of %d nodes are in sync", r.InSync, nodes)
+		case ctx.Err() == nil || cause == nil: // a query that the deadline interrupted explains nothing
+			cause = err
 		}
 		if !sleep.For(ctx, syncPoll) {
-			return r, fmt.Errorf("wait for the replicas to catch up: %w", err)
+			return r, fmt.Errorf("wait for the replicas to catch up: %w", cause)
 		}
 	}
 }
