@@ -95,9 +95,9 @@ func (p *processor) batch(life context.Context, ds []Delivery) error {
 		p.o.ErrorHook(fmt.Errorf("process: %w", err))
 		return errAgain
 	}
-	in, err := p.settleInputs(ctx, tx, ds)
+	in, failed, err := p.settleInputs(ctx, tx, ds)
 	if err != nil {
-		return p.abortAfterFailedSettle(life, tx, in, err)
+		return p.abortAfterFailedSettle(life, tx, failed, err)
 	}
 	if len(in) > 0 {
 		err = p.handle(ctx, tx, in)
@@ -121,9 +121,9 @@ func (p *processor) timeLimit(ds []Delivery) time.Duration {
 }
 
 // settleInputs settles the inputs in the transaction before they are handled. It returns the
-// inputs to handle, without those that are dead-lettered or whose lease is lost. If it returns
-// an error, it returns the inputs that could not be settled instead.
-func (p *processor) settleInputs(ctx context.Context, tx Transaction, ds []Delivery) ([]Delivery, error) {
+// inputs to handle, without those that are dead-lettered or whose lease is lost. It also
+// returns the inputs that could not be settled, and the first of their errors.
+func (p *processor) settleInputs(ctx context.Context, tx Transaction, ds []Delivery) (in, failed []Delivery, first error) {
 	ss := make([]Settlement, len(ds))
 	for i := range ds {
 		ss[i].Delivery = &ds[i]
@@ -132,9 +132,7 @@ func (p *processor) settleInputs(ctx context.Context, tx Transaction, ds []Deliv
 		}
 	}
 	_ = tx.Settle(ctx, ss) // the outcomes are checked below
-	in := make([]Delivery, 0, len(ds))
-	var failed []Delivery
-	var first error
+	in = make([]Delivery, 0, len(ds))
 	for i := range ss {
 		switch o := &ss[i].Outcome; {
 		case o.State == Pending && ss[i].Action == Ack:
@@ -150,10 +148,7 @@ func (p *processor) settleInputs(ctx context.Context, tx Transaction, ds []Deliv
 			failed, first = append(failed, ds[i]), cmp.Or(first, o.Err)
 		}
 	}
-	if first != nil {
-		return failed, first
-	}
-	return in, nil
+	return in, failed, first
 }
 
 // abortAfterFailedSettle aborts tx after the inputs ds could not be settled in it. An abort
@@ -175,10 +170,10 @@ func (p *processor) abortAfterFailedSettle(life context.Context, tx Transaction,
 	}
 	err := p.abort(life, tx)
 	p.nackAll(life, refused)
+	p.o.ErrorHook(fmt.Errorf("process: %w", cause))
 	if final(ackErr) { // for example, the transactor is closed or on another connection
 		return ackErr
 	}
-	p.o.ErrorHook(fmt.Errorf("process: %w", cause))
 	return err
 }
 
