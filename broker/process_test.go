@@ -366,6 +366,9 @@ func TestProcessReturnsIfReceiverIsOnAnotherConnection(t *testing.T) {
 		if err := broker.Process(ctx, l.rcv, x, echo, broker.ProcessOptions{ErrorHook: l.hook}); !errors.Is(err, broker.ErrInvalid) {
 			t.Errorf("Process returned %v, want ErrInvalid", err)
 		}
+		if !l.saw(broker.ErrInvalid) {
+			t.Error("ErrorHook didn't get the error of the first settle")
+		}
 		if ds := l.rest("in/p"); len(ds) != 3 {
 			t.Errorf("%d inputs were released, want 3", len(ds))
 		}
