@@ -27,8 +27,8 @@ func (b *Bench) Copies(ctx context.Context, p broker.Publisher, r broker.Receive
 // sentinel, Drain waits longer for further messages as long as complete returns false.
 //
 // A message that arrives again at the same position with another attempt number is a redelivery,
-// not a second stored copy, so Drain skips it. For example, moto can return one message to two
-// concurrent requests.
+// not a second stored copy, so Drain skips it. This happens if a lease expires before the ack,
+// or if a server returns one message to two concurrent requests.
 func (b *Bench) Drain(ctx context.Context, p broker.Publisher, r broker.Receiver, each func(d *broker.Delivery), complete func() bool) error {
 	last, sentinelArrived, others := b.Message(), false, 0
 	if _, err := b.MustPublish(ctx, p, last); err != nil {

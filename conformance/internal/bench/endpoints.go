@@ -41,7 +41,7 @@ func (b *Bench) PublishAndReceive(ctx context.Context, e Endpoints) (broker.Deli
 	return b.MustReceive(ctx, e.Rcv)
 }
 
-// CountCopies drains the subscription and returns how often m was delivered.
+// CountCopies drains the subscription and returns the number of copies of m.
 func (b *Bench) CountCopies(ctx context.Context, e Endpoints, m broker.Message) (int, error) {
 	copies, err := b.Copies(ctx, e.Pub, e.Rcv, m)
 	return copies[m.ID], err
@@ -229,8 +229,8 @@ var ErrNotOvertaken = errors.New("the frozen consumer's message was never redeli
 // connection's messages at once.
 const maxWaitedLease = 3 * time.Second
 
-// Redeliveries finds the messages that the broker still considers unsettled, and returns how
-// often each ID is delivered. It first publishes and receives a sentinel message, which gives
+// Redeliveries finds the messages that the broker still considers unsettled, and returns their
+// number for each ID. It first publishes and receives a sentinel message, which gives
 // unconfirmed settles time to reach the broker. It then waits for the leases to expire,
 // reconnects, and drains the subscription.
 func (b *Bench) Redeliveries(ctx context.Context, e Endpoints, lease time.Duration) (map[string]int, error) {

@@ -147,8 +147,8 @@ func (g *group) settleAll(ctx context.Context, r broker.Receiver, ms []broker.Me
 	return nil
 }
 
-// drain acks all messages of the group on a new receiver, and returns how often each ID was
-// delivered.
+// drain acks all messages of the group on a new receiver, and returns the number of copies of
+// each ID.
 func (g *group) drain(ctx context.Context, expected ...broker.Message) (map[string]int, error) {
 	r, err := broker.Subscribe(ctx, g.conn, g.entity)
 	if err != nil {

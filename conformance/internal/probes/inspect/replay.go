@@ -81,7 +81,7 @@ func (g *group) publishAround(ctx context.Context, before, after broker.Message)
 	return between, err
 }
 
-// replayAndDrain replays the group, and returns how often each ID is then delivered.
+// replayAndDrain replays the group, drains it, and returns the number of copies of each ID.
 func (g *group) replayAndDrain(ctx context.Context, since time.Time, expected ...broker.Message) (map[string]int, error) {
 	g.History.Add(report.Consumer, "replay", "", "since %s", since.Format(time.StampMilli))
 	err := eventually(ctx, g.Bench, func() error {

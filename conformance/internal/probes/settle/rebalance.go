@@ -120,7 +120,7 @@ func receiveAsNewOwner(ctx context.Context, b *bench.Bench, next broker.Receiver
 }
 
 // collectRedeliveries receives and acks until every ID in open has arrived, allowing time for a
-// rebalance. It then drains the subscription, and returns how often each ID was delivered.
+// rebalance. It then drains the subscription, and returns a count for each ID that arrived.
 func collectRedeliveries(ctx context.Context, b *bench.Bench, e bench.Endpoints, open map[string]bool) (map[string]int, error) {
 	again := map[string]int{}
 	missing := len(open)

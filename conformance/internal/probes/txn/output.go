@@ -138,7 +138,7 @@ func mustCommit(ctx context.Context, b *bench.Bench, tx broker.Transaction) erro
 	return nil
 }
 
-// copiesOf drains the receiver of s, and returns how often each ID was delivered. It waits
+// copiesOf drains the receiver of s, and returns the number of copies of each ID. It waits
 // longer while one of the IDs in expected is missing.
 func copiesOf(ctx context.Context, b *bench.Bench, s txnOutput, expected ...string) (map[string]int, error) {
 	copies := map[string]int{}
