@@ -4,15 +4,15 @@ import (
 	"context"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/bubbletest"
 	"github.com/onceline/onceline/localstack/servers"
 )
 
 func TestInSyncReportsTheLastCompletedQuery(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		d := disturbance{holders: func(ctx context.Context, _ broker.Entity) (servers.Replication, error) {
 			select {
 			case <-time.After(syncPatience * 2 / 3): // the deadline interrupts the second query
