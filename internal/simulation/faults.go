@@ -55,7 +55,10 @@ func (w *world) injectFault(e event) bool {
 		if b.Skew == nil {
 			return false
 		}
-		w.ledger.withLock(func() { w.ledger.forgotIDs = later(w.ledger.forgotIDs, time.Now()) })
+		w.ledger.withLock(func() {
+			w.ledger.clockJump = time.Now()
+			w.ledger.forgotIDs = later(w.ledger.forgotIDs, time.Now())
+		})
 		b.Skew(e.amount)
 	}
 	return true

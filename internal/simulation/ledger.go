@@ -59,8 +59,9 @@ type storedCopy struct {
 
 // confirmedAck records when an ack was first confirmed, and to which consumer.
 type confirmedAck struct {
-	at  time.Time
-	who string
+	at     time.Time
+	who    string
+	number int // the acked delivery's Attempt.Number
 }
 
 // exception allows some healthy messages to be dead-lettered. The messages must
@@ -93,6 +94,7 @@ type ledger struct {
 	deleted    time.Time // when the entity was last missing
 	forgotIDs  time.Time // when the broker was last allowed to forget dedup IDs
 	forgotAcks time.Time // when it was last allowed to forget confirmed acks
+	clockJump  time.Time // when the broker's clock last jumped ahead
 	active     time.Time // when the application last saw progress or an error
 	progressed time.Time // when a message was last acknowledged, handled or dead-lettered for the first time
 }
@@ -174,7 +176,7 @@ func (l *ledger) recordDelivery(who string, d *broker.Delivery, asked time.Time)
 	l.handles[d.Handle] = c
 	l.held += m.padding
 	if acked, ok := l.acked[c]; ok && acked.at.Before(asked) && l.forgotAcks.Before(acked.at) &&
-		l.mode.declares(boundary.DeliverRedeliverAfterAck, boundary.Final) {
+		!l.overtakenLocked(d, acked) && l.mode.declares(boundary.DeliverRedeliverAfterAck, boundary.Final) {
 		if l.mode.StaleReaders && acked.who != who {
 			l.stale[d.Handle] = true // recordSettle fails the run if this delivery's ack is confirmed
 		} else {
@@ -191,6 +193,13 @@ func (l *ledger) recordDelivery(who string, d *broker.Delivery, asked time.Time)
 		}
 	}
 	a.delivered = true
+}
+
+// overtakenLocked reports whether d was still in transit when a later delivery of its message was
+// acked. A jump of the broker's clock allows that, because it ends a lease that the client still
+// considers valid. Without a jump, the adapter must drop d as expired.
+func (l *ledger) overtakenLocked(d *broker.Delivery, acked confirmedAck) bool {
+	return 0 < d.Attempt.Number && d.Attempt.Number < acked.number && time.Since(l.clockJump) < l.mode.Entity.Lease
 }
 
 // recordSettle records the outcome of a settle. asked is when the Settle call began.
@@ -216,7 +225,7 @@ func (l *ledger) recordSettle(who string, s *broker.Settlement, asked time.Time)
 		l.failf(Duplicate, s.Delivery.ID, "%s was delivered again after its ack was Confirmed, and the second ack is Confirmed too", s.Delivery.ID)
 	}
 	if _, known := l.acked[c]; !known {
-		l.acked[c] = confirmedAck{time.Now(), who}
+		l.acked[c] = confirmedAck{time.Now(), who, s.Delivery.Attempt.Number}
 	}
 }
 

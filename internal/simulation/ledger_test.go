@@ -42,3 +42,43 @@ func TestLedgerChecksDeliveryAfterConfirmedAck(t *testing.T) {
 		})
 	}
 }
+
+func TestLedgerAllowsOvertakenDeliveryOnlyAfterClockJump(t *testing.T) {
+	const lease = 20 * time.Second
+	for name, c := range map[string]struct {
+		jump      bool
+		wait      time.Duration // from the ack of delivery 2 to the next arrival
+		number    int           // the delivery that then arrives
+		duplicate bool
+	}{
+		"earlier delivery":              {true, time.Second, 1, false},
+		"earlier delivery, no jump":     {false, time.Second, 1, true},
+		"earlier delivery, after lease": {true, lease, 1, true},
+		"same delivery":                 {true, time.Second, 2, true},
+		"later delivery":                {true, time.Second, 3, true},
+		"delivery without a number":     {true, time.Second, 0, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				mode := &Mode{Entity: broker.Entity{Lease: lease}}
+				mode.Boundary.Entries = map[boundary.Claim]boundary.Entry{boundary.DeliverRedeliverAfterAck: {Declared: boundary.Final}}
+				l := newLedger(&journal{start: time.Now(), failed: make(chan struct{})}, mode)
+				msg, _ := l.recordAttempt(l.add(order{}))
+				deliver := func(number int) *broker.Delivery {
+					d := &broker.Delivery{Message: msg, Attempt: broker.Attempt{Number: number}, Handle: &struct{ broker.Handle }{}}
+					l.recordDelivery("consumer", d, time.Now())
+					return d
+				}
+				if c.jump {
+					l.clockJump = time.Now()
+				}
+				l.recordSettle("consumer", &broker.Settlement{Delivery: deliver(2), Action: broker.Ack, Outcome: broker.Outcome{State: broker.Confirmed}}, time.Now())
+				time.Sleep(c.wait)
+				deliver(c.number)
+				if v := l.result.Violation; (v != nil) != c.duplicate || v != nil && v.Check != Duplicate {
+					t.Errorf("violation: %+v; want a duplicate: %v", v, c.duplicate)
+				}
+			})
+		})
+	}
+}
