@@ -2,6 +2,7 @@ package targets
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -87,22 +88,27 @@ func TestLocalStoresLeaveTheZombieItsEffect(t *testing.T) {
 	must(err)
 	defer guard.Close()
 
-	said := guard.Apply(ctx, broker.Message{ID: "m"}, broker.Position{}, func(s conformance.Step) {
-		if s != conformance.Claimed {
-			return
+	// A busy machine can miss the short time in which an extension waits, so repeat with new
+	// messages until one is seen.
+	for round, waited := 0, false; !waited; round++ {
+		if round == 20 {
+			t.Fatal("no extension was seen to wait")
 		}
-		must(admin.Do(ctx, admin.B().ClientPause().Timeout(2*stores.ProbeLease.Milliseconds()).Write().Build()).Error())
-		for end, clients := time.Now().Add(2*stores.ProbeLease), ""; !strings.Contains(clients, "blocked_clients:1"); {
-			if time.Now().After(end) {
-				t.Error("no extension was seen to wait")
+		id := fmt.Sprint("m", round)
+		result := guard.Apply(ctx, broker.Message{ID: id}, broker.Position{}, func(s conformance.Step) {
+			if s != conformance.Claimed {
 				return
 			}
-			clients, err = admin.Do(ctx, admin.B().Info().Section("clients").Build()).ToString()
-			must(err)
+			must(admin.Do(ctx, admin.B().ClientPause().Timeout(2*stores.ProbeLease.Milliseconds()).Write().Build()).Error())
+			for end := time.Now().Add(2 * stores.ProbeLease); !waited && time.Now().Before(end); {
+				clients, err := admin.Do(ctx, admin.B().Info().Section("clients").Build()).ToString()
+				must(err)
+				waited = strings.Contains(clients, "blocked_clients:1")
+			}
+		})
+		if n, err := guard.Effects(ctx, id); n != 1 || err != nil {
+			t.Fatalf("%s was applied %d times (%v): %v", id, n, err, result)
 		}
-	})
-	if n, err := guard.Effects(ctx, "m"); n != 1 || err != nil {
-		t.Errorf("applied %d times (%v): %v", n, err, said)
 	}
 }
 
