@@ -57,6 +57,12 @@ type storedCopy struct {
 	position broker.Position
 }
 
+// numberedDelivery identifies one delivery of a stored copy by its Attempt.Number.
+type numberedDelivery struct {
+	storedCopy
+	number int
+}
+
 // confirmedAck records when an ack was first confirmed, and to which consumer.
 type confirmedAck struct {
 	at     time.Time
@@ -84,6 +90,7 @@ type ledger struct {
 	handles    map[broker.Handle]storedCopy // this round's deliveries
 	ended      map[broker.Handle]bool       // the handles of this round that are settled
 	stale      map[broker.Handle]bool       // this round's deliveries that only a replaced consumer may get
+	arrived    map[numberedDelivery]bool    // the deliveries that consumers received in this round
 	acked      map[storedCopy]confirmedAck
 	effects    int
 	window     time.Duration // the publisher's dedup window
@@ -102,7 +109,7 @@ type ledger struct {
 func newLedger(j *journal, mode *Mode) *ledger {
 	return &ledger{journal: j, mode: mode, messages: map[string]*message{},
 		handles: map[broker.Handle]storedCopy{}, ended: map[broker.Handle]bool{}, stale: map[broker.Handle]bool{},
-		acked: map[storedCopy]confirmedAck{}}
+		arrived: map[numberedDelivery]bool{}, acked: map[storedCopy]confirmedAck{}}
 }
 
 func (l *ledger) add(o order) broker.Message {
@@ -173,10 +180,11 @@ func (l *ledger) recordDelivery(who string, d *broker.Delivery, asked time.Time)
 		l.failf(FalseReceipt, m.id, "an attempt of %s that was Refused is delivered", m.id)
 	}
 	c := storedCopy{a, d.Position}
+	numbered := numberedDelivery{c, d.Attempt.Number}
 	l.handles[d.Handle] = c
 	l.held += m.padding
 	if acked, ok := l.acked[c]; ok && acked.at.Before(asked) && l.forgotAcks.Before(acked.at) &&
-		!l.overtakenLocked(d, acked) && l.mode.declares(boundary.DeliverRedeliverAfterAck, boundary.Final) {
+		!l.overtakenLocked(numbered, acked) && l.mode.declares(boundary.DeliverRedeliverAfterAck, boundary.Final) {
 		if l.mode.StaleReaders && acked.who != who {
 			l.stale[d.Handle] = true // recordSettle fails the run if this delivery's ack is confirmed
 		} else {
@@ -192,14 +200,14 @@ func (l *ledger) recordDelivery(who string, d *broker.Delivery, asked time.Time)
 			}
 		}
 	}
-	a.delivered = true
+	a.delivered, l.arrived[numbered] = true, true
 }
 
 // overtakenLocked reports whether d was still in transit when a later delivery of its message was
-// acked. A jump of the broker's clock allows that, because it ends a lease that the client still
-// considers valid. Without a jump, the adapter must drop d as expired.
-func (l *ledger) overtakenLocked(d *broker.Delivery, acked confirmedAck) bool {
-	return 0 < d.Attempt.Number && d.Attempt.Number < acked.number && time.Since(l.clockJump) < l.mode.Entity.Lease
+// acked. Such a delivery reaches the consumer only after a jump of the broker's clock, which ends a
+// lease that the client still considers valid. Without a jump, the client drops d as expired.
+func (l *ledger) overtakenLocked(d numberedDelivery, acked confirmedAck) bool {
+	return !l.arrived[d] && 0 < d.number && d.number < acked.number && time.Since(l.clockJump) < l.mode.Entity.Lease
 }
 
 // recordSettle records the outcome of a settle. asked is when the Settle call began.
@@ -398,6 +406,7 @@ func (l *ledger) endRound() {
 	clear(l.ended)
 	clear(l.handles)
 	clear(l.stale)
+	clear(l.arrived)
 }
 
 func errorSuffix(err error) string {

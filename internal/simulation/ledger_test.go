@@ -48,15 +48,16 @@ func TestLedgerAllowsOvertakenDeliveryOnlyAfterClockJump(t *testing.T) {
 	for name, c := range map[string]struct {
 		jump      bool
 		wait      time.Duration // from the ack of delivery 2 to the next arrival
-		number    int           // the delivery that then arrives
+		numbers   []int         // the deliveries that then arrive
 		duplicate bool
 	}{
-		"earlier delivery":              {true, time.Second, 1, false},
-		"earlier delivery, no jump":     {false, time.Second, 1, true},
-		"earlier delivery, after lease": {true, lease, 1, true},
-		"same delivery":                 {true, time.Second, 2, true},
-		"later delivery":                {true, time.Second, 3, true},
-		"delivery without a number":     {true, time.Second, 0, true},
+		"earlier delivery":              {true, time.Second, []int{1}, false},
+		"earlier delivery, twice":       {true, time.Second, []int{1, 1}, true},
+		"earlier delivery, no jump":     {false, time.Second, []int{1}, true},
+		"earlier delivery, after lease": {true, lease, []int{1}, true},
+		"same delivery":                 {true, time.Second, []int{2}, true},
+		"later delivery":                {true, time.Second, []int{3}, true},
+		"delivery without a number":     {true, time.Second, []int{0}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
@@ -74,7 +75,9 @@ func TestLedgerAllowsOvertakenDeliveryOnlyAfterClockJump(t *testing.T) {
 				}
 				l.recordSettle("consumer", &broker.Settlement{Delivery: deliver(2), Action: broker.Ack, Outcome: broker.Outcome{State: broker.Confirmed}}, time.Now())
 				time.Sleep(c.wait)
-				deliver(c.number)
+				for _, number := range c.numbers {
+					deliver(number)
+				}
 				if v := l.result.Violation; (v != nil) != c.duplicate || v != nil && v.Check != Duplicate {
 					t.Errorf("violation: %+v; want a duplicate: %v", v, c.duplicate)
 				}
