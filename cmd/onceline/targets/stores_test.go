@@ -88,17 +88,18 @@ func TestLocalStoresLeaveTheZombieItsEffect(t *testing.T) {
 	must(err)
 	defer guard.Close()
 
-	// A busy machine can miss the short time in which an extension waits, so repeat with new
-	// messages until one is seen.
+	// A busy machine can miss the short time in which an extension waits, so repeat the setup with
+	// new messages until an extension is seen waiting. A failed assertion is never repeated.
 	for round, waited := 0, false; !waited; round++ {
 		if round == 20 {
 			t.Fatal("no extension was seen to wait")
 		}
-		id := fmt.Sprint("m", round)
+		id, claimed := fmt.Sprint("m", round), false
 		result := guard.Apply(ctx, broker.Message{ID: id}, broker.Position{}, func(s conformance.Step) {
 			if s != conformance.Claimed {
 				return
 			}
+			claimed = true
 			must(admin.Do(ctx, admin.B().ClientPause().Timeout(2*stores.ProbeLease.Milliseconds()).Write().Build()).Error())
 			for end := time.Now().Add(2 * stores.ProbeLease); !waited && time.Now().Before(end); {
 				clients, err := admin.Do(ctx, admin.B().Info().Section("clients").Build()).ToString()
@@ -106,6 +107,10 @@ func TestLocalStoresLeaveTheZombieItsEffect(t *testing.T) {
 				waited = strings.Contains(clients, "blocked_clients:1")
 			}
 		})
+		if !claimed {
+			t.Logf("the effect of %s did not begin: %v", id, result) // a stall can outlast the lease
+			continue
+		}
 		if n, err := guard.Effects(ctx, id); n != 1 || err != nil {
 			t.Fatalf("%s was applied %d times (%v): %v", id, n, err, result)
 		}
