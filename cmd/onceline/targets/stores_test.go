@@ -64,9 +64,9 @@ func TestStoresOnRealServersGiveDeclaredAnswers(t *testing.T) {
 	}
 }
 
-// A lease's extension that gets no answer in time, as that of a frozen consumer, costs
-// the store its connection. The effect must not go down with it: the probe would take a
-// lease for a fence.
+// If a lease extension times out, as it does for a paused consumer, the store's connection is
+// closed. The consumer's effect must still be applied. Otherwise the probe would wrongly
+// conclude that the lease fences off a consumer that has lost it.
 func TestLocalStoresLeaveTheZombieItsEffect(t *testing.T) {
 	t.Parallel()
 	needServer(t, "redis")
