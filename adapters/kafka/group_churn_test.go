@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -94,9 +95,9 @@ func TestCaseNoGapOverRebalances(t *testing.T) {
 	}
 }
 
-// Opening and closing leaves nothing behind.
+// Closing a publisher or a receiver ends its goroutines while the connection stays open. The
+// test is not parallel, because it counts the goroutines of the process.
 func TestOpenCloseLeavesNothing(t *testing.T) {
-	t.Parallel()
 	for name, mode := range map[string]func(*Options){"group": func(*Options) {}, "share": shares} {
 		t.Run(name, func(t *testing.T) {
 			c, _ := cluster(t, 1)
@@ -105,7 +106,7 @@ func TestOpenCloseLeavesNothing(t *testing.T) {
 				t.Fatal(err)
 			}
 			at.Publish(t, at.OpenPublisher(t, conn, "t"), messages(1, 0)...)
-			before := clientGoroutines()
+			before := len(clientGoroutines())
 			var wait sync.WaitGroup
 			for w := range 10 {
 				wait.Go(func() {
@@ -130,19 +131,20 @@ func TestOpenCloseLeavesNothing(t *testing.T) {
 				})
 			}
 			wait.Wait()
-			at.Eventually(t, "no goroutine is left", func() bool { return clientGoroutines() <= before })
+			defer func() {
+				if t.Failed() {
+					t.Logf("%d goroutines before; now:\n%s", before, strings.Join(clientGoroutines(), "\n\n"))
+				}
+			}()
+			at.Eventually(t, "no goroutine is left", func() bool { return len(clientGoroutines()) <= before })
 		})
 	}
 }
 
-// clientGoroutines counts the goroutines of the adapter and its SDK. The broker
-// runs in this process too, and its ends of connections go when it notices.
-func clientGoroutines() (n int) {
+// clientGoroutines returns the stacks of all goroutines except the in-process broker's, which
+// keeps one for each group.
+func clientGoroutines() []string {
 	buf := make([]byte, 16<<20)
-	for _, g := range strings.Split(string(buf[:runtime.Stack(buf, true)]), "\n\n") {
-		if strings.Contains(g, "pkg/kgo.") || strings.Contains(g, "adapters/kafka.(*") && !strings.Contains(g, "kfake.") {
-			n++
-		}
-	}
-	return n
+	stacks := strings.Split(string(buf[:runtime.Stack(buf, true)]), "\n\n")
+	return slices.DeleteFunc(stacks, func(stack string) bool { return strings.Contains(stack, "kfake.") })
 }
