@@ -209,7 +209,9 @@ func TestConsumerThatIsBrieflyMissingInACluster(t *testing.T) {
 	at.Eventually(t, "the failed lookup", func() bool {
 		return len(ended) > 0 || strings.Contains(fmt.Sprint(heard.Of(broker.ErrUnavailable)), "consumer not found")
 	})
-	at.Eventually(t, "the consumer", func() bool { return c.Ensure(ctx, e) == nil })
+	// A cluster can drop the create request, for example during an election. Ensure then waits
+	// until its deadline, or for 5 s if it has none. Only the latter leaves time for a retry.
+	at.Eventually(t, "the consumer", func() bool { return c.Ensure(t.Context(), e) == nil })
 	at.Publish(t, at.OpenPublisher(t, c, e.Topic), at.Message("m"))
 	if err := <-ended; err != nil {
 		t.Error(err)
