@@ -114,8 +114,9 @@ func TestUpPrintsAWorkingURLForEveryBroker(t *testing.T) {
 	}
 }
 
+// The test is not parallel, because it reuses the port of a closed listener. A child process
+// that another test forks would hold a copy of that socket until it calls exec.
 func TestUpUsesTheRequestedPortOrFails(t *testing.T) {
-	t.Parallel()
 	// Below the ephemeral range, so that nothing else gets the port once it is closed.
 	var l net.Listener
 	var err error
