@@ -141,8 +141,8 @@ func TestOpenCloseLeavesNothing(t *testing.T) {
 	}
 }
 
-// clientGoroutines returns the stacks of all goroutines except the in-process broker's, which
-// keeps one for each group.
+// clientGoroutines returns the stacks of all goroutines except those of the in-process broker.
+// The broker keeps a goroutine for each group.
 func clientGoroutines() []string {
 	buf := make([]byte, 16<<20)
 	stacks := strings.Split(string(buf[:runtime.Stack(buf, true)]), "\n\n")
