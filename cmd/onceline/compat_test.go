@@ -16,23 +16,25 @@ import (
 var recordCommands = flag.String("record", "", "write the commands of this release; only for .ci/release")
 
 // TestReleasedCommandsRemain checks that every command and flag of each release
-// still exists. See docs/reference/compatibility.md.
+// still exists, and that each flag has the default of the latest release. See
+// docs/reference/compatibility.md.
 func TestReleasedCommandsRemain(t *testing.T) {
 	t.Parallel()
-	var now []string
+	var commands, defaults []string
 	var walk func(*cobra.Command)
 	walk = func(cmd *cobra.Command) {
 		for _, name := range append([]string{cmd.Name()}, cmd.Aliases...) {
-			now = append(now, strings.TrimSuffix(cmd.CommandPath(), cmd.Name())+name)
+			commands = append(commands, strings.TrimSuffix(cmd.CommandPath(), cmd.Name())+name)
 		}
 		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 			value := " VALUE"
 			if f.NoOptDefVal != "" {
 				value = ""
 			}
-			now = append(now, fmt.Sprintf("%s --%s%s", cmd.CommandPath(), f.Name, value))
+			commands = append(commands, fmt.Sprintf("%s --%s%s", cmd.CommandPath(), f.Name, value))
+			defaults = append(defaults, fmt.Sprintf("%s --%s=%s", cmd.CommandPath(), f.Name, f.DefValue))
 			if f.Shorthand != "" {
-				now = append(now, fmt.Sprintf("%s -%s%s", cmd.CommandPath(), f.Shorthand, value))
+				commands = append(commands, fmt.Sprintf("%s -%s%s", cmd.CommandPath(), f.Shorthand, value))
 			}
 		})
 		for _, child := range cmd.Commands() {
@@ -46,9 +48,9 @@ func TestReleasedCommandsRemain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for release := range strings.FieldsSeq(string(releases)) {
-		path := filepath.Join(testdata, release, "commands.txt")
-		if release == *recordCommands {
+	expect := func(release, file string, now []string) {
+		path := filepath.Join(testdata, release, file)
+		if _, err := os.Stat(path); err != nil && release == *recordCommands {
 			if err := os.WriteFile(path, []byte(strings.Join(now, "\n")+"\n"), 0o644); err != nil {
 				t.Fatal(err)
 			}
@@ -58,9 +60,14 @@ func TestReleasedCommandsRemain(t *testing.T) {
 			t.Fatal(err)
 		}
 		for line := range strings.Lines(string(released)) {
-			if line = strings.TrimSpace(line); !slices.Contains(now, line) {
+			if line = strings.TrimSuffix(line, "\n"); !slices.Contains(now, line) {
 				t.Errorf("%q is in release %s and no longer exists", line, release)
 			}
 		}
 	}
+	names := strings.Fields(string(releases))
+	for _, release := range names {
+		expect(release, "commands.txt", commands)
+	}
+	expect(names[len(names)-1], "defaults.txt", defaults)
 }

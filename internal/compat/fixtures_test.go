@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -96,7 +97,7 @@ func sameAsRelease(t *testing.T, name string, lines []string) {
 func TestProgramsBelongToARelease(t *testing.T) {
 	releases := readLines(t, "testdata/releases.txt")
 	for _, path := range must(filepath.Glob("programs/*_test.go"))(t) {
-		if prefix, _, _ := strings.Cut(filepath.Base(path), "_"); prefix != "kit" && !slices.Contains(releases, prefix) {
+		if prefix, _, _ := strings.Cut(strings.TrimPrefix(filepath.Base(path), "exception_"), "_"); prefix != "kit" && !slices.Contains(releases, prefix) {
 			t.Errorf("the name of %s does not begin with a release: %v", path, releases)
 		}
 		for _, imported := range must(parser.ParseFile(token.NewFileSet(), path, nil, parser.ImportsOnly))(t).Imports {
@@ -104,5 +105,36 @@ func TestProgramsBelongToARelease(t *testing.T) {
 				t.Errorf("%s imports %s", path, imported.Path.Value)
 			}
 		}
+	}
+}
+
+// unprovenExceptions is the number of known exceptions that name no program. All were released with
+// 9cd24d7, so the number may only fall.
+const unprovenExceptions = 32
+
+// TestExceptionsNameAProgram checks that each new row of the known exceptions names a program that
+// fails on the release in its first column. .ci/release runs the program there.
+func TestExceptionsNameAProgram(t *testing.T) {
+	if *record != "" {
+		t.Skip("a recording runs beside the release's documentation")
+	}
+	_, section, _ := strings.Cut(string(must(os.ReadFile("../../docs/reference/compatibility.md"))(t)), "\n## Known exceptions\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	unproven := 0
+	for row := range strings.Lines(section) {
+		if !strings.HasPrefix(row, "| ") || strings.HasPrefix(row, "| From ") {
+			continue
+		}
+		program, release := regexp.MustCompile(`TestException\w+`).FindString(row), strings.Fields(row)[1]
+		if program == "" {
+			unproven++
+		} else if !slices.ContainsFunc(must(filepath.Glob("programs/exception_"+release+"_*test.go"))(t), func(path string) bool {
+			return strings.Contains(string(must(os.ReadFile(path))(t)), "\nfunc "+program+"(")
+		}) {
+			t.Errorf("no file programs/exception_%s_*test.go has %s", release, program)
+		}
+	}
+	if unproven != unprovenExceptions {
+		t.Errorf("%d exceptions name no program, want %d; name one in a new row, or lower the number after removing a row", unproven, unprovenExceptions)
 	}
 }

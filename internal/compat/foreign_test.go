@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/Azure/azure-sdk-for-go/sdk/messaging/azservicebus"
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -24,12 +25,17 @@ type foreignMarker struct {
 	Broker   string
 	Assigned map[string]any // the fields that the broker assigned to the message
 	ID       string         // Delivery.ID
-	Marker   []byte         // stored by dedup.Handler for the consumer "billing"
+	Marker   []byte         `json:",omitempty"` // the only marker that the first two releases stored
+
+	// Later releases have these fields instead of Marker.
+	Markers [][]byte       // all that dedup.Handler stored for the consumer "billing"
+	At      time.Time      // when they were stored
+	Message broker.Message // as it was delivered
 }
 
-// TestMarkersOfForeignMessages checks that the marker which each release stored for another
-// producer's message still stands for the ID that the release gave the message. The releases derive
-// that ID differently, so the fixtures also keep the broker's fields.
+// TestMarkersOfForeignMessages checks that the markers which each release stored for another
+// producer's message still stand for the ID that the release gave the message, and for its
+// redelivery. The releases derive that ID differently, so the fixtures also keep the broker's fields.
 func TestMarkersOfForeignMessages(t *testing.T) {
 	t.Parallel()
 	if *record != "" {
@@ -42,17 +48,27 @@ func TestMarkersOfForeignMessages(t *testing.T) {
 			t.Fatalf("%d markers", len(markers))
 		}
 		for _, m := range markers {
-			store := newSQLite(t)
-			must(store.DB().Exec("INSERT INTO onceline_marker (key, seen) VALUES (?, ?)", m.Marker, eventTime.Unix()))(t)
-			if got := must(dedup.New(store, "billing", dedup.Options{}).Once(bounded(t), dedup.Key{ID: m.ID}, noEffect))(t); got != dedup.Duplicate {
+			if m.Marker != nil {
+				m.Markers, m.At, m.Message = [][]byte{m.Marker}, eventTime, broker.Message{ID: m.ID}
+			}
+			store := newSQLite(t, m.At)
+			for _, marker := range m.Markers {
+				must(store.DB().Exec("INSERT INTO onceline_marker (key, seen) VALUES (?, ?)", marker, m.At.Unix()))(t)
+			}
+			inbox := dedup.New(store, "billing", dedup.Options{})
+			check(t, dedup.Handler(inbox, func(context.Context, *sql.Tx, *broker.Delivery) error {
+				t.Errorf("%s: the redelivery of %q had an effect", m.Broker, m.ID)
+				return nil
+			})(bounded(t), &broker.Delivery{Message: m.Message}))
+			if got := must(inbox.Once(bounded(t), dedup.Key{ID: m.ID}, noEffect))(t); got != dedup.Duplicate {
 				t.Errorf("%s: %q is %v, want Duplicate", m.Broker, m.ID, got)
 			}
 		}
 	})
 }
 
-func newSQLite(t *testing.T) *sqlite.Store {
-	store := must(sqlite.Open(bounded(t), filepath.Join(t.TempDir(), "store.db"), sqlite.Options{Now: storeClock}))(t)
+func newSQLite(t *testing.T, now time.Time) *sqlite.Store {
+	store := must(sqlite.Open(bounded(t), filepath.Join(t.TempDir(), "store.db"), sqlite.Options{Now: func() time.Time { return now }}))(t)
 	t.Cleanup(func() { check(t, store.Close()) })
 	return store
 }
@@ -99,9 +115,16 @@ func applyForeign(t *testing.T, name string) foreignMarker {
 		})
 		result.Assigned = map[string]any{"Reply": as[*nats.Msg](t, d).Reply}
 	}
-	store := newSQLite(t)
+	result.ID, result.Message, result.At = d.ID, d.Message, time.Now().UTC()
+	store := newSQLite(t, result.At)
 	check(t, dedup.Handler(dedup.New(store, "billing", dedup.Options{}), func(context.Context, *sql.Tx, *broker.Delivery) error { return nil })(ctx, d))
-	check(t, store.DB().QueryRow("SELECT key FROM onceline_marker").Scan(&result.Marker))
-	result.ID = d.ID
+	rows := must(store.DB().Query("SELECT key FROM onceline_marker ORDER BY key"))(t)
+	defer rows.Close()
+	for rows.Next() {
+		var marker []byte
+		check(t, rows.Scan(&marker))
+		result.Markers = append(result.Markers, marker)
+	}
+	check(t, rows.Err())
 	return result
 }
