@@ -10,7 +10,8 @@ import (
 	"github.com/onceline/onceline/broker"
 )
 
-// A bridge between two brokers, here in memory, that ends when the source is empty.
+// This example moves messages between two in-memory brokers. Options.Idle stops the bridge
+// when the source is empty.
 func Example() {
 	ctx := context.Background()
 	a, b := memory.New(), memory.New()

@@ -8,6 +8,8 @@ import (
 	"github.com/onceline/onceline/broker"
 )
 
+// Require returns an error that names a missing capability. CapabilitiesOf lets a program
+// check for an optional capability.
 func ExampleRequire() {
 	ctx := context.Background()
 	conn, err := broker.Open(ctx, "mem://example-require")
@@ -30,6 +32,7 @@ func ExampleRequire() {
 	// true
 }
 
+// Chain wraps a handler in middleware. The first middleware is the outermost.
 func ExampleChain() {
 	type Order struct{ Cents int }
 	logged := func(name string) broker.Middleware {

@@ -13,6 +13,8 @@ import (
 	"github.com/onceline/onceline/broker"
 )
 
+// Open selects the adapter by the URL's scheme. This example publishes, receives and acks
+// a message on the in-memory broker.
 func ExampleOpen() {
 	ctx := context.Background()
 	conn, err := broker.Open(ctx, "mem://example-open?window=2m")
@@ -37,7 +39,7 @@ func ExampleOpen() {
 		return
 	}
 
-	// The same ID twice: the receipts say what the broker made of it.
+	// Publish the same ID twice. The second receipt reports a duplicate.
 	order := broker.Message{ID: "order-17", Body: []byte("two apples")}
 	for range 2 {
 		receipts, err := pub.Publish(ctx, order)
@@ -54,7 +56,7 @@ func ExampleOpen() {
 		fmt.Printf("%s: %s; %s %v\n", d.ID, d.Body, outcome.State, err)
 	}
 
-	// A scheme whose adapter isn't imported.
+	// Open fails if the scheme's adapter isn't imported.
 	_, err = broker.Open(ctx, "unheard-of://user:secret@host")
 	fmt.Println(errors.Is(err, broker.ErrInvalid))
 	// Output:
@@ -64,7 +66,7 @@ func ExampleOpen() {
 	// true
 }
 
-// open returns a publisher and a receiver of a broker in this process.
+// open creates e on an in-memory broker, and returns the connection, a publisher and a receiver.
 func open(name string, e broker.Entity) (conn broker.Conn, pub broker.Publisher, rcv broker.Receiver) {
 	ctx := context.Background()
 	conn, err := broker.Open(ctx, "mem://"+name)
@@ -83,6 +85,8 @@ func open(name string, e broker.Entity) (conn broker.Conn, pub broker.Publisher,
 	return conn, pub, rcv
 }
 
+// Consume calls the handler for each message, and settles the message according to the
+// handler's result.
 func ExampleConsume() {
 	conn, pub, rcv := open("example-consume", broker.Entity{Topic: "orders", Subscription: "orders/billing", DeadLetter: "dead"})
 	defer conn.Close(context.Background())
@@ -99,13 +103,13 @@ func ExampleConsume() {
 		case "???":
 			return broker.Poison(errors.New("not an order")) // dead-lettered at once
 		case "a pear":
-			defer stop() // the handler that runs may finish
+			defer stop() // Consume lets running handlers finish
 		}
 		fmt.Printf("bill %s, attempt %d\n", d.Body, d.Attempt.Number)
 		return nil // acked
 	}, broker.ConsumeOptions{
 		Workers:     1,
-		MaxAttempts: 5, // then dead-lettered
+		MaxAttempts: 5, // dead-letter a message after five failed attempts
 		Backoff:     broker.Backoff{Min: time.Second, Max: time.Minute},
 		ErrorHook:   func(err error) { fmt.Println("hook:", err) },
 	})
@@ -117,7 +121,8 @@ func ExampleConsume() {
 	// ended: <nil>
 }
 
-// AtMostOnce suits what is worth nothing late and harmful twice.
+// AtMostOnce acks a message before the handler runs, and never retries it. Use it if a
+// duplicate does more harm than a loss.
 func ExampleConsume_atMostOnce() {
 	conn, pub, rcv := open("example-at-most-once", broker.Entity{Topic: "readings", Subscription: "readings/gauge"})
 	defer conn.Close(context.Background())
@@ -129,7 +134,7 @@ func ExampleConsume_atMostOnce() {
 	err := broker.Consume(ctx, rcv, func(ctx context.Context, d *broker.Delivery) error {
 		defer stop()
 		fmt.Printf("show %s\n", d.Body)
-		return errors.New("the display is off") // told to the hook, not tried again
+		return errors.New("the display is off") // reported to ErrorHook, and not retried
 	}, broker.ConsumeOptions{Semantics: broker.AtMostOnce, ErrorHook: func(err error) { fmt.Println("hook:", err) }})
 	fmt.Println("ended:", err)
 	// Output:
@@ -138,7 +143,8 @@ func ExampleConsume_atMostOnce() {
 	// ended: <nil>
 }
 
-// A message that somebody else is at work on comes again later, at no cost.
+// Postpone retries a message after a delay, for example while another consumer handles a
+// copy of it. The attempt doesn't count towards MaxAttempts.
 func ExamplePostpone() {
 	conn, pub, rcv := open("example-postpone", broker.Entity{Topic: "orders", Subscription: "orders/billing"})
 	defer conn.Close(context.Background())
@@ -164,7 +170,8 @@ func ExamplePostpone() {
 	// ended: <nil>
 }
 
-// A readiness probe needs only the connection: it covers all publishers and receivers.
+// This example serves a readiness probe. A connection's health includes all its publishers
+// and receivers.
 func ExampleHealthOf() {
 	conn, _, _ := open("example-health", broker.Entity{Topic: "orders", Subscription: "orders/billing"})
 	ready := func(w http.ResponseWriter, _ *http.Request) {
@@ -181,11 +188,12 @@ func ExampleHealthOf() {
 	// Output: 200 503
 }
 
+// Retry repeats a failed publish with the same ID, within the broker's dedup window.
 func ExampleRetry() {
 	conn, pub, _ := open("example-retry", broker.Entity{Topic: "orders", Subscription: "orders/billing"})
 	defer conn.Close(context.Background())
 
-	// The window comes from the publisher: no attempt ends after it.
+	// Retry reads the dedup window from the publisher. Every attempt ends within that window.
 	retrying := broker.Retry(pub, broker.RetryPolicy{
 		Attempts:  5,
 		PerTry:    2 * time.Second,
@@ -197,8 +205,8 @@ func ExampleRetry() {
 	receipts, err := retrying.Publish(context.Background(), broker.Message{ID: "order-17"})
 	fmt.Println(receipts[0].Verdict, err)
 
-	// An attempt of an hour ago, by a producer that crashed: it may be stored,
-	// and the broker has forgotten its ID.
+	// A producer first tried to publish this message an hour ago, and crashed. The message
+	// may be stored, but its ID has left the dedup window, so a retry could duplicate it.
 	receipts, err = retrying.Publish(context.Background(), broker.Message{ID: "order-16", Time: time.Now().Add(-time.Hour)})
 	fmt.Println(receipts[0].Verdict, errors.Is(err, broker.ErrWindowExceeded))
 	// Output:
@@ -207,15 +215,16 @@ func ExampleRetry() {
 	// Unknown true
 }
 
+// A Batcher combines concurrent publishes into batches.
 func ExampleNewBatcher() {
 	conn, pub, _ := open("example-batcher", broker.Entity{Topic: "orders", Subscription: "orders/billing"})
 	defer conn.Close(context.Background())
 
-	// Up to four batches in flight, each of up to 100 messages. The retries go
-	// under the Batcher, so that they keep the order of keys.
+	// Allow four batches in flight, each of up to 100 messages. The Batcher wraps Retry,
+	// so that a retry doesn't reorder the messages of a key.
 	batcher := broker.NewBatcher(broker.Retry(pub, broker.RetryPolicy{}), 4, 100)
 
-	// Publish joins the batch that grows, as many goroutines as there are.
+	// Publish adds the message to the next batch. Any number of goroutines may call it.
 	receipts, err := batcher.Publish(context.Background(), broker.Message{ID: "order-1", Key: "customer-1"})
 	fmt.Println(receipts[0].Verdict, err)
 
@@ -225,6 +234,7 @@ func ExampleNewBatcher() {
 	// Output: Stored <nil>
 }
 
+// Go publishes a message asynchronously, and passes its receipt to a callback.
 func ExampleBatcher_Go() {
 	conn, pub, _ := open("example-batcher-go", broker.Entity{Topic: "orders", Subscription: "orders/billing"})
 	defer conn.Close(context.Background())
@@ -235,7 +245,7 @@ func ExampleBatcher_Go() {
 		m := broker.Message{ID: fmt.Sprintf("order-%d", i), Key: "customer-1"}
 		batcher.Go(context.Background(), m, func(r broker.Receipt) {
 			if r.Verdict == broker.Stored {
-				stored++ // one lane, so one goroutine
+				stored++ // with one lane, all callbacks run on one goroutine
 			}
 		})
 	}

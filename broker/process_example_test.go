@@ -9,8 +9,8 @@ import (
 	"github.com/onceline/onceline/broker"
 )
 
-// Read, process, write: the outputs of a batch and the acks of its inputs are one
-// transaction. The ID is the instance's own, and the same after a restart.
+// Process publishes the outputs of a batch and acks its inputs in one transaction. Each
+// instance of a service needs its own transactor ID, and must keep it across restarts.
 func ExampleProcess() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -33,10 +33,10 @@ func ExampleProcess() {
 	}
 	x, err := broker.OpenTransactor(ctx, conn, "shouter-1")
 	if err != nil {
-		panic(err) // broker.ErrUnsupported says why a broker has none
+		panic(err) // wraps broker.ErrUnsupported, with the reason, if the broker has no transactions
 	}
 	err = broker.Process(ctx, in, x, func(_ context.Context, batch []broker.Delivery) ([]broker.Output, error) {
-		defer cancel() // one batch is enough here
+		defer cancel() // stop the example after one batch
 		var out []broker.Output
 		for _, d := range batch {
 			out = append(out, broker.Output{Topic: "loud", Message: broker.Message{ID: d.ID, Body: []byte(strings.ToUpper(string(d.Body)))}})
@@ -53,8 +53,8 @@ func ExampleProcess() {
 	// ONCE publishes and settles
 }
 
-// A transaction by hand: a commit whose answer is lost is resolved before anything
-// else is done.
+// This example publishes to two topics in one transaction. If the response to the commit is
+// lost, it calls Resolve to get the outcome before it continues.
 func ExampleOpenTransactor() {
 	ctx := context.Background()
 	conn, err := broker.Open(ctx, "mem://by-hand")

@@ -12,8 +12,8 @@ import (
 	"github.com/onceline/onceline/brokertest"
 )
 
-// This test is for a handler that sends each mail with an idempotency key. The handler has
-// no marks of its own, because the client marks the steps.
+// This example tests a handler that sends each mail with an idempotency key. The handler
+// doesn't mark its steps, because the HTTP client from Client marks each request.
 func Example() {
 	var t *testing.T // the argument of your test function
 	brokertest.Run(t, brokertest.Test{

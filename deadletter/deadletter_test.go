@@ -125,6 +125,7 @@ type withoutAs struct{ broker.Conn }
 
 func (withoutAs) As(any) bool { return false }
 
+// Redrive publishes dead letters to a topic again. The filter selects them by their reason.
 func ExampleRedrive() {
 	b := memory.New()
 	defer b.Close()

@@ -12,8 +12,9 @@ import (
 	"github.com/onceline/onceline/dedup/sqlite"
 )
 
-// A mail is sent by a provider that knows no keys. After a timeout it isn't sent
-// again: somebody looks it up.
+// This example sends a mail through a provider that has no idempotency keys. After a timeout,
+// the call is unresolved and Once doesn't repeat it. Reconcile then records the outcome that
+// a lookup at the provider finds.
 func ExampleCalls() {
 	ctx := context.Background()
 	dir, err := os.MkdirTemp("", "")
@@ -31,7 +32,7 @@ func ExampleCalls() {
 		log.Fatal(err)
 	}
 	send := func(ctx context.Context, key string) ([]byte, error) {
-		return nil, errors.New("timeout") // it may have been sent
+		return nil, errors.New("timeout") // the mail may have been sent
 	}
 	outcome, _, err := mails.Once(ctx, "order-8812:mail:v1", nil, send)
 	fmt.Println(outcome, errors.Is(err, dedup.ErrUnresolved))

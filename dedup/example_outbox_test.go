@@ -11,14 +11,14 @@ import (
 	"github.com/onceline/onceline/dedup"
 )
 
-// A payment and the message that tells of it are committed together; a relay sends
-// the message.
+// This example commits a payment and its outbox message in one transaction. A relay then
+// publishes the message.
 func ExampleRelay() {
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
 	store, balance, closeBank := openBank()
 	defer closeBank()
-	b := memory.New() // in a service, broker.Open
+	b := memory.New() // a real service calls broker.Open
 	defer b.Close()
 	conn := b.Conn()
 	defer conn.Close(ctx)

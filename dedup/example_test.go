@@ -16,7 +16,8 @@ import (
 	"github.com/onceline/onceline/dedup/sqlite"
 )
 
-// openBank opens a database with one account of a hundred, and removes it in close.
+// openBank creates a database with one account, whose balance is 100. Calling close removes
+// the database.
 func openBank() (store *sqlite.Store, balance func() int, close func()) {
 	dir, err := os.MkdirTemp("", "")
 	if err != nil {
@@ -43,6 +44,8 @@ func debit(ctx context.Context, tx *sql.Tx, amount int) error {
 	return err
 }
 
+// Once commits an effect and the marker of its ID in one transaction, so a redelivered
+// message has no second effect.
 func ExampleInbox_Once() {
 	store, balance, closeBank := openBank()
 	defer closeBank()
@@ -58,6 +61,8 @@ func ExampleInbox_Once() {
 	// duplicate <nil> 58
 }
 
+// OnceBatch returns an outcome for each item. A duplicate is skipped, and a failed item
+// doesn't prevent the other items from being applied.
 func ExampleOnceBatch() {
 	store, balance, closeBank := openBank()
 	defer closeBank()
@@ -82,6 +87,7 @@ func ExampleOnceBatch() {
 	// error: true balance: 85
 }
 
+// Handler adapts an inbox to broker.Consume. A duplicate is acked without running its effect.
 func ExampleHandler() {
 	store, balance, closeBank := openBank()
 	defer closeBank()
@@ -98,7 +104,7 @@ func ExampleHandler() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	// Two copies of one message, and another one.
+	// Publish two copies of one message. The last message stops the example.
 	for _, m := range []broker.Message{{ID: "a"}, {ID: "a", Copy: "replayed"}, {ID: "last"}} {
 		if _, err := pub.Publish(ctx, m); err != nil {
 			log.Fatal(err)
@@ -123,6 +129,8 @@ func ExampleHandler() {
 	// Output: balance: 58
 }
 
+// AppliedFrom commits a partition's offset together with the effects. It skips offsets that
+// are already applied, and fences a consumer whose position is stale.
 func ExampleAppliedFrom() {
 	store, balance, closeBank := openBank()
 	defer closeBank()
@@ -137,12 +145,12 @@ func ExampleAppliedFrom() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	zombie := last // another consumer, which will be replaced and not know it
+	zombie := last // the position of a second consumer, which is about to become stale
 	last, err = apply(last, 0, 1, 2)
 	fmt.Println(last, err, balance())
 	_, err = apply(zombie, 0, 1, 2, 3)
 	fmt.Println(errors.Is(err, dedup.ErrFenced), balance())
-	last, err = apply(last, 2, 3, 4) // the broker gives one again
+	last, err = apply(last, 2, 3, 4) // offset 2 is redelivered
 	fmt.Println(last, err, balance())
 	// Output:
 	// 2 <nil> 97
@@ -150,8 +158,9 @@ func ExampleAppliedFrom() {
 	// 4 <nil> 95
 }
 
-// A consumer of a Kafka group keeps its offsets beside its effects. Several processes may
-// run this: a partition's messages have their effects once whoever gets them.
+// Follow consumes a Kafka group, and commits the offsets in the same transaction as the
+// effects. Several processes may run this code. Each effect is applied once, whichever process
+// receives the message.
 func ExampleFollow() {
 	ctx := context.Background()
 	store, err := sqlite.Open(ctx, "billing.db", sqlite.Options{})
@@ -159,7 +168,7 @@ func ExampleFollow() {
 		log.Fatal(err)
 	}
 	defer store.Close()
-	conn, err := broker.Open(ctx, "kafka://127.0.0.1:9092") // of adapters/kafka
+	conn, err := broker.Open(ctx, "kafka://127.0.0.1:9092") // needs an import of adapters/kafka
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -169,7 +178,7 @@ func ExampleFollow() {
 		Open: func(ctx context.Context, opts ...broker.ReceiverOption) (broker.Receiver, error) {
 			return conn.OpenReceiver(ctx, "orders/billing", opts...)
 		},
-		MaxAttempts: 10, // then it is dead-lettered
+		MaxAttempts: 10, // dead-letter a message after ten failed attempts
 	}
 	positions := dedup.NewPosition(store, "billing", dedup.Options{})
 	err = dedup.Follow(ctx, positions, orders, func(ctx context.Context, tx *sql.Tx, d *broker.Delivery) error {
@@ -179,6 +188,8 @@ func ExampleFollow() {
 	fmt.Println(err)
 }
 
+// JoinID builds a dedup ID from a version and business keys. It escapes the separator, and
+// refuses an empty part.
 func ExampleJoinID() {
 	fmt.Println(dedup.JoinID(1, "order-8812", "paid"))
 	fmt.Println(dedup.JoinID(2, "tenant:7", "order-8812", "paid"))
@@ -190,6 +201,8 @@ func ExampleJoinID() {
 	// dedup: part 1 of 2 of an ID is empty: invalid
 }
 
+// Size estimates the storage that markers need, here for 2,000 messages per second and a
+// retention of one week.
 func ExampleSize() {
 	week := 7 * 24 * time.Hour
 	fmt.Println(dedup.Size(2000, week, sqlite.MarkerBytes))

@@ -180,8 +180,8 @@ func TestVersionedTable(t *testing.T) {
 	}
 }
 
-// A message that tells an order's state has no effect when it comes again, or after a
-// newer one.
+// Write stores an order's state only if its version is newer than the stored version. So a
+// duplicate or an outdated message has no effect.
 func ExampleVersioned_Write() {
 	store, _, closeBank := openBank()
 	defer closeBank()

@@ -10,8 +10,8 @@ import (
 	"github.com/onceline/onceline/localstack"
 )
 
-// A publish is applied, and its response is lost. The retry with the same
-// message ID is told to be a duplicate.
+// This example injects a fault that applies a publish and drops its response. The server
+// reports the retry, which has the same message ID, as a duplicate.
 func ExampleStart() {
 	ctx := context.Background()
 	stack, err := localstack.Start(ctx, "nats")
@@ -38,7 +38,7 @@ func ExampleStart() {
 	})
 	first, cancel := context.WithCancel(ctx)
 	go func() {
-		_ = lost.WaitApplied(first) // the broker has it, so stop waiting for its response
+		_ = lost.WaitApplied(first) // stop waiting for the response once the message is stored
 		cancel()
 	}()
 	_, err = js.Publish(first, "orders.new", []byte("one"), jetstream.WithMsgID("order-1"))

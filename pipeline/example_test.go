@@ -17,7 +17,7 @@ import (
 	"github.com/onceline/onceline/pipeline"
 )
 
-// Orders are summed up by customer; each order makes a message with the customer's
+// This example sums orders by customer. For each order, it emits a message with the customer's
 // new total.
 func Example() {
 	ctx, stop := context.WithCancel(context.Background())
@@ -30,7 +30,7 @@ func Example() {
 	dir, err := os.MkdirTemp("", "")
 	check(err)
 	defer os.RemoveAll(dir)
-	kafka, err := localstack.StartKafka(ctx) // in a service, a cluster of yours
+	kafka, err := localstack.StartKafka(ctx) // a real service connects to a cluster
 	check(err)
 	defer kafka.Close(context.Background())
 	conn, err := broker.Open(ctx, kafka.URL())
@@ -52,7 +52,7 @@ func Example() {
 			State: &totals,
 			Process: func(_ context.Context, in *pipeline.Input, out *pipeline.Out) error {
 				amount, err := strconv.Atoi(string(in.Body))
-				if err != nil { // the pipeline would come back to it for ever
+				if err != nil { // returning the error would retry this message for ever
 					out.Emit("totals.dead", in.Message)
 					return nil
 				}

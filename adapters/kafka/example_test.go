@@ -13,7 +13,8 @@ import (
 	"github.com/onceline/onceline/localstack"
 )
 
-// A consumer that dead-letters what it can't handle. The emulator stands in for a cluster.
+// This example publishes a message and consumes it in a group with a dead-letter topic.
+// It runs on the emulator. To use a cluster, pass its URL to broker.Open.
 func Example() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -47,7 +48,7 @@ func Example() {
 	}
 	err = broker.Consume(ctx, rcv, func(_ context.Context, d *broker.Delivery) error {
 		fmt.Printf("%s: %s\n", d.ID, d.Body)
-		cancel() // a service would run until it is told to stop
+		cancel() // a real service runs until it is shut down
 		return nil
 	}, broker.ConsumeOptions{})
 	if err != nil {
@@ -56,7 +57,7 @@ func Example() {
 	// Output: order-17: one pear
 }
 
-// New takes franz-go options, for what a URL can't express.
+// New accepts franz-go options. Use it for settings that have no URL parameter.
 func ExampleNew() {
 	fake, err := kfake.NewCluster(kfake.NumBrokers(1))
 	if err != nil {

@@ -9,6 +9,8 @@ import (
 	"github.com/onceline/onceline/broker"
 )
 
+// The broker detects a duplicate publish. A manual clock then expires a lease, so the message
+// is redelivered and the first delivery's ack is refused.
 func Example() {
 	ctx := context.Background()
 	clock := memory.NewClock()
@@ -41,6 +43,8 @@ func Example() {
 	// LeaseLost Confirmed 2
 }
 
+// Inject drops the response to a publish. The verdict is Unknown, and a retry with the same
+// ID shows that the message was stored.
 func ExampleBroker_Inject() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -56,7 +60,7 @@ func ExampleBroker_Inject() {
 	lost := b.Inject(memory.Fault{Op: memory.Publish, Kind: memory.LoseResponse, Times: 1})
 	go func() {
 		_ = lost.WaitApplied(context.Background())
-		cancel() // the caller gives up when the broker has the message
+		cancel() // stop waiting once the broker has stored the message
 	}()
 	order := broker.Message{ID: "order-17"}
 	receipts, _ := pub.Publish(ctx, order)
@@ -68,6 +72,8 @@ func ExampleBroker_Inject() {
 	// Duplicate
 }
 
+// URLs with the same name share one broker, which Named returns. Opening it again with
+// different settings is an error.
 func ExampleNamed() {
 	ctx := context.Background()
 	conn, err := broker.Open(ctx, "mem://shop?lease=5s")

@@ -11,8 +11,8 @@ import (
 	localnats "github.com/onceline/onceline/localstack/nats"
 )
 
-// Example publishes an order twice and receives it once. It runs an embedded server;
-// pass Dial the URL of your own instead.
+// This example publishes an order twice and receives it once. It runs on an embedded server.
+// To use your own server, pass its URL to Dial.
 func Example() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()

@@ -11,8 +11,8 @@ import (
 	emulator "github.com/onceline/onceline/localstack/pubsub"
 )
 
-// A publish, a receive and a confirmed ack, on the emulator of this project. With
-// the service itself only the URL differs: pubsub:///my-project?exactly-once=true.
+// This example publishes a message, receives it and gets a confirmed ack. It runs on the
+// emulator. To use Google's service, change the URL to pubsub:///my-project?exactly-once=true.
 func Example() {
 	ctx := context.Background()
 	server := emulator.New()
@@ -56,7 +56,8 @@ func Example() {
 	// order-17 two of them Confirmed <nil>
 }
 
-// New takes a client that the program has already; Boundary says what to expect.
+// With exactly-once delivery, acks are confirmed. A message that is published twice is still
+// stored twice.
 func ExampleBoundaryExactlyOnce() {
 	b := pubsub.BoundaryExactlyOnce()
 	fmt.Println(b.Entries["settle.answer"].Declared, b.Entries["publish.dedup.new-producer"].Declared)

@@ -12,8 +12,8 @@ import (
 	emulator "github.com/onceline/onceline/localstack/rabbitmq"
 )
 
-// Example publishes an order and receives it. It runs the emulator; pass Dial the URL
-// of your own server instead.
+// This example publishes an order and receives it from a quorum queue. It runs on the
+// emulator. To use your own server, pass its URL to Dial.
 func Example() {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

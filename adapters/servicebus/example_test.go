@@ -11,10 +11,10 @@ import (
 	emulator "github.com/onceline/onceline/localstack/servicebus"
 )
 
-// A queue with sessions: the messages of one key arrive in order.
+// This example uses a queue with sessions, which delivers the messages of a key in order.
 func Example() {
 	ctx := context.Background()
-	// In place of a namespace, an emulator in this process.
+	// An in-process emulator replaces the Azure namespace.
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		log.Fatal(err)
@@ -40,7 +40,7 @@ func Example() {
 		log.Fatal(err)
 	}
 	order := broker.Message{ID: "order-17", Key: "customer-4", Body: []byte("two apples")}
-	for range 2 { // the service drops the duplicate and still accepts it
+	for range 2 { // the service drops the duplicate, but the verdict is still Accepted
 		receipts, err := pub.Publish(ctx, order)
 		if err != nil {
 			log.Fatal(err)

@@ -11,8 +11,8 @@ import (
 	localsqs "github.com/onceline/onceline/localstack/sqs"
 )
 
-// A FIFO queue on an emulator. On AWS the URL is sqs://?region=eu-west-1, with
-// credentials from the SDK's default chain.
+// This example uses a FIFO queue on the emulator. On AWS, the URL is sqs://?region=eu-west-1,
+// and the credentials come from the SDK's default chain.
 func Example() {
 	emulator := httptest.NewServer(localsqs.New())
 	defer emulator.Close()
@@ -35,7 +35,7 @@ func Example() {
 		return
 	}
 	order := broker.Message{ID: "order-17", Key: "customer-4", Body: []byte("two chairs")}
-	for range 2 { // the second is a retry, and the queue knows its ID
+	for range 2 { // the queue drops the second publish, because it has the same ID
 		receipts, err := publisher.Publish(ctx, order)
 		fmt.Println(receipts[0].Verdict, err)
 	}

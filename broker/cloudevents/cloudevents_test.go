@@ -13,6 +13,7 @@ import (
 	"github.com/onceline/onceline/broker/cloudevents"
 )
 
+// This example encodes an event with the Kafka binding, and decodes it again.
 func Example() {
 	binding := cloudevents.BindingFor("kafka://127.0.0.1:9092")
 	m, err := binding.Encode(cloudevents.Event{

@@ -9,7 +9,8 @@ import (
 	"github.com/onceline/onceline/broker/driver"
 )
 
-// printConn is the part of an adapter that publishes. examples/ownadapter has a whole one.
+// printConn implements only the publishing side of an adapter. For a complete adapter, see
+// examples/ownadapter.
 type printConn struct{ driver.Conn }
 
 func (printConn) OpenPublisher(context.Context, string, broker.PublisherOptions) (driver.Publisher, error) {
@@ -29,7 +30,7 @@ func (printPublisher) Limits() broker.Limits       { return broker.Limits{Body: 
 func (printPublisher) As(any) bool                 { return false }
 func (printPublisher) Close(context.Context) error { return nil }
 
-// New validates messages, so an adapter gets only those that are within its limits.
+// New validates each message, so an adapter receives only messages that are within its limits.
 func Example() {
 	ctx := context.Background()
 	publisher, _ := driver.New(printConn{}).OpenPublisher(ctx, "orders")

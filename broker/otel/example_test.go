@@ -12,8 +12,8 @@ import (
 	brokerotel "github.com/onceline/onceline/broker/otel"
 )
 
-// A service instruments its connection and its handler, and exports its group's backlog.
-// Spans and metrics go to OpenTelemetry's global providers, which the service sets first.
+// This example instruments a connection and a handler, and exports a group's backlog.
+// Spans and metrics go to OpenTelemetry's global providers, so set those providers first.
 func Example() {
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()

@@ -11,7 +11,7 @@ import (
 	"github.com/onceline/onceline/conformance/library"
 )
 
-// client stands for an in-house wrapper of NATS JetStream.
+// client is the library under test, a typical in-house wrapper of NATS JetStream.
 type client struct {
 	js       jetstream.JetStream
 	endpoint library.Endpoint
@@ -54,6 +54,8 @@ func (c client) Close() error {
 	return nil
 }
 
+// This example runs two tests on a wrapper that acks failed messages. The first test detects
+// the loss.
 func Example() {
 	wrapper := library.Library{Broker: "nats", Open: open}
 	results, err := library.Run(context.Background(), wrapper, "consume.failure", "consume.first-start")

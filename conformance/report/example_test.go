@@ -7,6 +7,7 @@ import (
 	"github.com/onceline/onceline/conformance/report"
 )
 
+// Matrix prints a report's answers as a table, and explains each unexpected answer below it.
 func ExampleMatrix() {
 	r := &report.Report{
 		Seed: 7, Seconds: 1.5,
@@ -43,6 +44,7 @@ func ExampleMatrix() {
 	// exit 1
 }
 
+// Summarise counts the results and sets the exit code. An unreachable target is not a pass.
 func ExampleReport_Summarise() {
 	r := &report.Report{Targets: []report.Target{{Name: "gone", Error: "connection refused"}}}
 	s := r.Summarise()
@@ -50,6 +52,7 @@ func ExampleReport_Summarise() {
 	// Output: 1 true
 }
 
+// This example prints each verdict with its symbol and its class.
 func ExampleVerdict_Class() {
 	for _, v := range report.Verdicts() {
 		fmt.Println(v.Symbol(), v, v.Class())

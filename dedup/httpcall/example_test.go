@@ -17,8 +17,8 @@ import (
 	"github.com/onceline/onceline/dedup/sqlite"
 )
 
-// A shop takes orders that come with an Idempotency-Key, and pays a provider that
-// knows keys for a day. A customer who sends his order twice pays once.
+// A shop accepts orders with an Idempotency-Key header. It calls a payment provider that keeps
+// idempotency keys for a day. If a customer sends an order twice, the payment is made once.
 func Example() {
 	dir, err := os.MkdirTemp("", "")
 	if err != nil {
@@ -58,7 +58,7 @@ func Example() {
 		}
 		resp, err := client.Do(req)
 		if err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable) // nothing stands: it may come again
+			http.Error(w, err.Error(), http.StatusServiceUnavailable) // not stored, so the customer can retry
 			return
 		}
 		defer resp.Body.Close()

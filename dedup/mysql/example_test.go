@@ -11,7 +11,7 @@ import (
 	"github.com/onceline/onceline/dedup/mysql"
 )
 
-// A service books payments in the transaction of their markers.
+// This example books a payment and stores its marker in one transaction.
 func Example() {
 	ctx := context.Background()
 	db, err := sql.Open("mysql", "billing@tcp(localhost)/billing?readTimeout=40s&writeTimeout=40s&interpolateParams=true")
@@ -26,7 +26,7 @@ func Example() {
 	if err := store.Migrate(ctx); err != nil {
 		log.Fatal(err)
 	}
-	if err := store.Verify(ctx); err != nil { // a database that can lose what it has committed
+	if err := store.Verify(ctx); err != nil { // fails if the database can lose committed data
 		log.Fatal(err)
 	}
 	inbox := dedup.New[*sql.Tx](store, "billing", dedup.Options{})

@@ -10,10 +10,10 @@ import (
 	"github.com/onceline/onceline/dedup/postgres"
 )
 
-// A service applies a batch of payments, each once, by a pipeline of statements.
+// OncePipelined applies each payment of a batch once. It sends the statements in a pipeline.
 func ExampleOncePipelined() {
 	ctx := context.Background()
-	db, err := pgx.Connect(ctx, "postgres://billing@localhost/billing") // in a service, a *pgxpool.Pool
+	db, err := pgx.Connect(ctx, "postgres://billing@localhost/billing") // a real service uses a *pgxpool.Pool
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -25,7 +25,7 @@ func ExampleOncePipelined() {
 	if err := store.Migrate(ctx); err != nil {
 		log.Fatal(err)
 	}
-	if err := store.Verify(ctx); err != nil { // a database that can lose what it has committed
+	if err := store.Verify(ctx); err != nil { // fails if the database can lose committed data
 		log.Fatal(err)
 	}
 	type payment struct {

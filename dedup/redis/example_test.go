@@ -10,8 +10,8 @@ import (
 	"github.com/redis/rueidis"
 )
 
-// A service tells a device something, once for each message. The device refuses
-// numbers that are lower than one it has seen.
+// This example uses a lease to send a device one command per message. The command carries a
+// fencing token. The device must refuse a token that is lower than the highest it has seen.
 func Example() {
 	ctx := context.Background()
 	client, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{"localhost:6379"}, DisableCache: true}) // Redis 5 has no client-side cache
@@ -19,7 +19,7 @@ func Example() {
 		log.Fatal(err)
 	}
 	defer client.Close()
-	store, err := redis.New(ctx, client, redis.Options{}) // refuses a server that evicts
+	store, err := redis.New(ctx, client, redis.Options{}) // fails if the server may evict keys
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/onceline/onceline/dedup/sqlite"
 )
 
-// An inbox applies the effect of an ID once, however often it is called.
+// An inbox applies the effect for an ID once. Later calls with that ID skip the effect.
 func Example() {
 	ctx := context.Background()
 	dir, err := os.MkdirTemp("", "shop")

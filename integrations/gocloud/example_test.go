@@ -12,6 +12,8 @@ import (
 	_ "github.com/onceline/onceline/integrations/gocloud"
 )
 
+// This example sends and receives a message through gocloud's pubsub API. The variable
+// ONCELINE_URL selects the broker.
 func Example() {
 	ctx := context.Background()
 	check(os.Setenv("ONCELINE_URL", "mem://shop"))

@@ -15,6 +15,8 @@ import (
 	onceline "github.com/onceline/onceline/integrations/watermill"
 )
 
+// This example runs a Watermill router with the Inbox middleware. An order that is published
+// twice creates one invoice.
 func Example() {
 	ctx := context.Background()
 	dir, err := os.MkdirTemp("", "shop")
@@ -25,7 +27,7 @@ func Example() {
 	defer db.Close()
 	_, err = db.SQL.Exec("CREATE TABLE invoices (order_id TEXT)")
 	check(err)
-	conn := memory.New().Conn() // a service calls broker.Open
+	conn := memory.New().Conn() // a real service calls broker.Open
 	defer conn.Close(ctx)
 	router, err := message.NewRouter(message.RouterConfig{}, watermill.NopLogger{})
 	check(err)
@@ -44,8 +46,8 @@ func Example() {
 	handler := router.AddConsumerHandler("billing", "orders", subscriber, bill)
 	handler.AddMiddleware(onceline.Inbox(dedup.New(db, "billing", dedup.Options{})))
 
-	// The subscriber passes on the next message only after the ack, so the two copies of the
-	// order are done when the last message arrives.
+	// The subscriber delivers the next message only after an ack. So both copies of the order
+	// have been handled when the last message arrives.
 	running, stop := context.WithCancel(ctx)
 	defer stop()
 	router.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(func(msg *message.Message) {

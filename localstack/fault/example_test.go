@@ -12,7 +12,8 @@ import (
 	"github.com/onceline/onceline/localstack/nats"
 )
 
-// The broker stores a message, and its response is lost. The retry is a duplicate.
+// This example injects a fault that drops the response to a publish. The message is already
+// stored, so the retry's verdict is Duplicate.
 func Example() {
 	check := func(err error) {
 		if err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/onceline/onceline/localstack/servicebus"
 )
 
-// A queue with duplicate detection, over loopback, and a window that passes at
-// once.
+// This example connects Azure's SDK over loopback to a queue with duplicate detection. It
+// advances the emulator's clock to end the dedup window without waiting.
 func ExampleServer() {
 	ctx := context.Background()
 	s := servicebus.New()

@@ -12,8 +12,8 @@ import (
 	"github.com/onceline/onceline/localstack/sqs"
 )
 
-// The vendor's SDK on an emulator without a network. With a listener it is Serve
-// and a BaseEndpoint at the listener's address.
+// Transport connects the AWS SDK to the emulator without a network. To use a listener instead,
+// call Serve and set BaseEndpoint to the listener's address.
 func ExampleServer_Transport() {
 	ctx := context.Background()
 	s := sqs.New()
