@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/cmd/onceline/internal/cli"
 	"github.com/onceline/onceline/cmd/onceline/targets"
 	"github.com/onceline/onceline/conformance"
@@ -21,16 +20,15 @@ func Pages() map[string]string {
 	// Targets that share a declaration get only one section. So a target on a real
 	// server gets its own only if its declaration differs.
 	seen := map[string]bool{}
+	modes := map[string][]conformance.Target{}
 	for _, t := range targets.Declared() {
-		name := filepath.Join("boundaries", t.Broker+".md")
-		if seen[t.Boundary.Of] {
-			continue
+		if !seen[t.Boundary.Of] {
+			seen[t.Boundary.Of] = true
+			modes[t.Broker] = append(modes[t.Broker], t)
 		}
-		seen[t.Boundary.Of] = true
-		if pages[name] == "" {
-			pages[name] = boundaryHead(t.Broker)
-		}
-		pages[name] += boundarySection(t)
+	}
+	for product, ts := range modes {
+		pages[filepath.Join("boundaries", product+".md")] = boundaryPage(product, ts)
 	}
 	return pages
 }
@@ -72,52 +70,6 @@ A mutant is an adapter with one deliberate, realistic bug. The suite must detect
 		}
 	}
 	return b.String()
-}
-
-func boundaryHead(product string) string {
-	return fmt.Sprintf("%s# Where exactly-once ends: %s\n\nEach table gives the adapter's declared answer to a [claim](../claims.md), the vendor's answer if it differs, the supporting [facts](../facts.md), and advice. `onceline explain %[2]s` prints a summary, and `onceline verify --broker %[2]s` tests the answers. Known differences are in [divergence.md](../divergence.md).\n", Generated, product)
-}
-
-func boundarySection(t conformance.Target) string {
-	var b bytes.Buffer
-	fmt.Fprintf(&b, "\n## %s\n\n%s.\n", t.Name, strings.TrimSuffix(t.Boundary.Of, "."))
-	writeEntryTable(&b, t.Boundary.Entries)
-	writeLimitTable(&b, t.Boundary.Limits)
-	for _, e := range t.Boundary.Earlier {
-		fmt.Fprintf(&b, "\n### %s before %s\n\n%s. These answers differ:\n", t.Name, e.Before, strings.TrimSuffix(e.Of, "."))
-		writeEntryTable(&b, e.Entries)
-		writeLimitTable(&b, e.Limits)
-	}
-	return b.String()
-}
-
-// writeEntryTable writes a table of a boundary's entries, in the catalogue's order.
-func writeEntryTable(b *bytes.Buffer, es map[boundary.Claim]boundary.Entry) {
-	b.WriteString("\n| claim | declared | documented | facts | notes |\n|---|---|---|---|---|\n")
-	for _, c := range conformance.Claims() {
-		e, ok := es[c.ID]
-		if !ok {
-			continue
-		}
-		documented := ""
-		if e.Documented != e.Declared {
-			documented = string(e.Documented)
-		}
-		fmt.Fprintf(b, "| `%s` | %s | %s | %s | %s |\n", c.ID, e.Declared, documented, InCell(strings.Join(e.Sources, ", ")), InCell(e.Note))
-	}
-}
-
-// writeLimitTable writes the table of a broker's limits.
-func writeLimitTable(b *bytes.Buffer, ls map[boundary.LimitName]boundary.Limit) {
-	if len(ls) == 0 {
-		return
-	}
-	b.WriteString("\n| limit | | facts | notes |\n|---|---|---|---|\n")
-	for _, n := range boundary.LimitNames() {
-		if l, ok := ls[n]; ok {
-			fmt.Fprintf(b, "| %s | %s | %s | %s |\n", LimitWords[n], n.Text(l), InCell(strings.Join(l.Sources, ", ")), InCell(l.Note))
-		}
-	}
 }
 
 // InCell escapes text for a Markdown table cell.

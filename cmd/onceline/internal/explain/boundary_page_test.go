@@ -1,0 +1,52 @@
+package explain
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/onceline/onceline/broker/boundary"
+	"github.com/onceline/onceline/conformance"
+)
+
+func TestBoundaryPageListsOnlyDifferencesBetweenModes(t *testing.T) {
+	t.Parallel()
+	type entries = map[boundary.Claim]boundary.Entry
+	mode := func(name string, es entries) conformance.Target {
+		es[boundary.PublishAckDurable] = boundary.Entry{Declared: "kept"}
+		old := boundary.Earlier{Before: "2.1", Of: "Old " + name, Entries: entries{boundary.PublishAckDurable: {Declared: "lost"}}}
+		return conformance.Target{Name: name, Boundary: boundary.Boundary{Of: "New " + name, Entries: es, Earlier: []boundary.Earlier{old}}}
+	}
+	page := boundaryPage("broker", []conformance.Target{
+		mode("plain", entries{boundary.SettleDurable: {Declared: "final"}, boundary.InspectReplay: {Declared: "exact"}}),
+		mode("fifo", entries{boundary.SettleDurable: {Declared: "final", Note: "Only the note differs."}}),
+		mode("groups", entries{boundary.SettleDurable: {Declared: "redelivered"}}),
+	})
+	_, got, _ := strings.Cut(page, "## fifo\n")
+	want := `
+New fifo. Rows that are not listed here are the same as for [plain](#plain).
+
+| claim | declared | documented | facts | notes |
+|---|---|---|---|---|
+| settle.durable | final |  |  | Only the note differs. |
+| inspect.replay | not declared |  |  |  |
+
+### fifo before 2.1
+
+Old fifo. The rows of [plain before 2.1](#plain-before-21) apply here too.
+
+## groups
+
+New groups. Rows that are not listed here are the same as for [fifo](#fifo).
+
+| claim | declared | documented | facts | notes |
+|---|---|---|---|---|
+| settle.durable | redelivered |  |  |  |
+
+### groups before 2.1
+
+Old groups. The rows of [plain before 2.1](#plain-before-21) apply here too.
+`
+	if strings.ReplaceAll(got, "`", "") != want || !strings.Contains(page, "| kept |") || !strings.Contains(page, "| lost |") {
+		t.Errorf("got:\n%s", page)
+	}
+}
