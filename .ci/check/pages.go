@@ -85,16 +85,18 @@ func summary(r *report.Report) (string, error) {
 	return b.String(), err
 }
 
+// ofOneRun matches the parts of a ledger that vary between runs: the table with the number of
+// compared claims, and the observations.
+var ofOneRun = regexp.MustCompile(`(?m)^## Compared\n\n(\|.*\n)+\n|^  - seen .*\n`)
+
+// ledger renders each difference with its answers and its reason.
 func ledger(r *report.Report) (string, error) {
 	var b bytes.Buffer
 	err := report.WriteLedger(&b, r)
-	return "\n" + b.String(), err
+	return "\n" + ofOneRun.ReplaceAllString(b.String(), ""), err
 }
 
-func sameLedger(a, b string) bool {
-	_, same := report.SameLedger(counts.ReplaceAll([]byte(a), nil), counts.ReplaceAll([]byte(b), nil))
-	return same
-}
+func sameLedger(a, b string) bool { return a == b }
 
 // columns is the number of targets per table, so that a table fits on a page.
 const columns = 7

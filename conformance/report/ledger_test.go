@@ -194,3 +194,16 @@ func TestLedgerOnThePage(t *testing.T) {
 		t.Error("a report without anything to compare has a ledger")
 	}
 }
+
+func TestLedgerStatesADifferenceOfSeveralModesOnce(t *testing.T) {
+	r := parted()
+	emulator, other := r.Targets[0], r.Targets[2]
+	emulator.Name = "model-fifo"
+	other.Name, other.Like, other.Versions = "other-fifo", "model-fifo", map[string]string{"other": "2"}
+	r.Targets = append(r.Targets, emulator, other)
+	text := render(t, report.WriteLedger, r)
+	want := "- `a.same`: ours `model`, `model-fifo` (b model) **kept**, third party `other` (other 1), `other-fifo` (other 2) **lost**."
+	if !strings.Contains(text, want) || strings.Count(text, "it keeps nothing") != 1 || strings.Count(text, "seen on other") != 2 {
+		t.Errorf("want one entry with both observations that begins %q:\n%s", want, text)
+	}
+}

@@ -72,24 +72,39 @@ func (m *markdown) ledger(r *Report, level string) {
 		if len(ds) == 0 {
 			m.line("None.\n")
 		}
-		for _, d := range ds {
-			m.difference(d, s.left, s.right)
+		for len(ds) > 0 {
+			ds = m.difference(ds, s.left, s.right)
 		}
 	}
 }
 
-func (m *markdown) difference(d Difference, left, right string) {
-	m.line("- %s: %s **%s**, %s **%s**.", mdCode(d.Claim), formatSide(left, d.Left), mdText(d.Left.Answer), formatSide(right, d.Right...), mdText(d.Right[0].Answer))
+// difference writes one entry for ds[0] and all differences with the same claim, answers and
+// reason, so that a difference that several modes share appears once. It returns the rest of ds.
+func (m *markdown) difference(ds []Difference, leftRole, rightRole string) (rest []Difference) {
+	d := ds[0]
+	var left, right []Side
+	for _, o := range ds {
+		if o.Claim != d.Claim || o.Left.Answer != d.Left.Answer || o.Right[0].Answer != d.Right[0].Answer || o.Holds != d.Holds || o.Why != d.Why {
+			rest = append(rest, o)
+			continue
+		}
+		if !slices.Contains(left, o.Left) {
+			left = append(left, o.Left)
+		}
+		right = append(right, o.Right...)
+	}
+	m.line("- %s: %s **%s**, %s **%s**.", mdCode(d.Claim), formatSide(leftRole, left), mdText(d.Left.Answer), formatSide(rightRole, right), mdText(d.Right[0].Answer))
 	m.line("  - trust: %s.", mdText(strings.TrimSuffix(d.Holds, ".")))
 	if d.Why != "" {
 		m.line("  - why: %s", mdText(d.Why))
 	}
-	for _, s := range append([]Side{d.Left}, d.Right...) {
+	for _, s := range slices.Concat(left, right) {
 		if s.Finding != nil && s.Finding.Reason != "" {
 			m.line("  - seen on %s: %s", mdText(s.Who), mdText(truncateReason(strings.TrimSuffix(s.Finding.Reason, " ("+d.Why+")"))))
 		}
 	}
 	m.line("")
+	return rest
 }
 
 // maxReasonLength is the maximum number of characters of a finding's reason that the ledger
@@ -104,9 +119,9 @@ func truncateReason(s string) string {
 }
 
 // formatSide formats one side of a difference as its role, its targets' names and their
-// versions, for example "real broker `kafka-group` (kafka 4.2.0)". All the targets have the same
-// versions.
-func formatSide(role string, sides ...Side) string {
+// versions, for example "real broker `kafka-group` (kafka 4.2.0)". Adjacent targets with the same
+// versions list them once.
+func formatSide(role string, sides []Side) string {
 	s := mdText(role)
 	for i, side := range sides {
 		switch {
@@ -116,9 +131,9 @@ func formatSide(role string, sides ...Side) string {
 			s += ","
 		}
 		s += " " + mdCode(side.Who)
-	}
-	if sides[0].Versions != "" {
-		s += " (" + mdText(sides[0].Versions) + ")"
+		if side.Versions != "" && (i == len(sides)-1 || sides[i+1].Versions != side.Versions) {
+			s += " (" + mdText(side.Versions) + ")"
+		}
 	}
 	return s
 }
