@@ -125,7 +125,7 @@ Exit codes:
 		{"Develop locally:", []*cobra.Command{newUp(), newFault(), newPub(), newSub()}},
 		{"Run in production:", []*cobra.Command{newRelay(), newBridge(), newSchema(), newSize(), newAudit(), newCheck()}},
 		{"See and repair what is stuck:", []*cobra.Command{newConsole(), newStats(), newDeadLetters(), newRedrive(), newReplay()}},
-		{"For maintainers and adapter authors:", []*cobra.Command{newDiscover(), newCrashes(), newMutants(), newRatios()}},
+		{"For maintainers and adapter authors:", []*cobra.Command{newDiscover(), newCrashes(), newMutants()}},
 	} {
 		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})
 		for _, c := range g.commands {
@@ -133,7 +133,7 @@ Exit codes:
 			root.AddCommand(c)
 		}
 	}
-	root.AddCommand(newVersion(), newURLs(), newReference())
+	root.AddCommand(newVersion(), newURLs(), newReference(), newRatios())
 	cli.AcceptDays(root)
 	return root
 }

@@ -24,8 +24,9 @@ type ratiosFlags struct {
 func newRatios() *cobra.Command {
 	var f ratiosFlags
 	cmd := &cobra.Command{
-		Use:   "ratios",
-		Short: "Measure the speed and size of the dedup stores",
+		Use:    "ratios",
+		Short:  "Measure the speed and size of the dedup stores",
+		Hidden: true, // for maintainers; "make bench-stores" runs it
 		Long: `Measure the dedup stores on this machine and compare them with their documented figures: the
 speedup from batching, the overhead over hand-written SQL, the cost of failing effects, the time
 to drop a day of markers, and the bytes per marker. PostgreSQL and Redis (or Valkey) are started

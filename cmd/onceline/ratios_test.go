@@ -8,6 +8,16 @@ import (
 	"github.com/onceline/onceline/conformance/report"
 )
 
+func TestRatiosIsHiddenButHasHelp(t *testing.T) {
+	t.Parallel()
+	if stdout, _, _ := onceline(t.Context(), "--help"); strings.Contains(stdout, "  ratios ") {
+		t.Errorf("the help lists ratios:\n%s", stdout)
+	}
+	if stdout, stderr, code := onceline(t.Context(), "help", "ratios"); code != 0 || !strings.Contains(stdout, "--quick") {
+		t.Errorf("help ratios: exit %d: %s%s", code, stdout, stderr)
+	}
+}
+
 func TestRatiosListsAndMeasuresPromises(t *testing.T) {
 	stdout, stderr, code := onceline(t.Context(), "ratios", "--list")
 	if lines := strings.Count(stdout, "\n"); code != 0 || stderr != "" || lines != len(ratios.Promises())+1 || !strings.Contains(stdout, "≥ 15 ×") {
