@@ -1,10 +1,10 @@
 package kafka
 
 import (
+	"errors"
 	"testing"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/broker"
@@ -35,12 +35,10 @@ func TestTxnCannotCommitAfterEpochChange(t *testing.T) {
 				defer at.Close(t, x)
 				tx := begin(t, x)
 				publishIn(t, tx, "t", messages(1, 0)...)
-				c.ControlKey(kmsg.Produce.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
-					topic, resp := r.(*kmsg.ProduceRequest).Topics[0], r.ResponseKind().(*kmsg.ProduceResponse)
-					resp.Topics = []kmsg.ProduceResponseTopic{{Topic: topic.Topic, TopicID: topic.TopicID,
-						Partitions: []kmsg.ProduceResponseTopicPartition{{ErrorCode: kerr.InvalidProducerEpoch.Code, LogStartOffset: 100}}}}
-					return resp, nil, true
-				})
+				cl := clientOf(x)
+				if err := errors.Join(cl.EndTransaction(t.Context(), kgo.TryAbort), cl.BeginTransaction()); err != nil { // the abort bumps the epoch
+					t.Fatal(err)
+				}
 				publishIn(t, tx, "t", messages(1, 1)...)
 				at.WantErr(t, end(t, tx), broker.ErrAborted)
 

@@ -8,9 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/localstack"
@@ -182,8 +179,6 @@ func TestTxnCommitUnknown(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onStages(t, func(t *testing.T, s *stage) {
 				m := move(t, s, 2)
-				// What else may end it is TestTxnCommitUnknownThenRenewed's.
-				renewal := s.Inject(localstack.Fault{Kind: localstack.LoseRequest, API: "InitProducerID", Match: "x-" + m.in, Cut: true})
 				tx, lost := m.unanswered(t, f)
 				if _, err := m.x.Begin(t.Context()); !errors.Is(err, broker.ErrUnknownOutcome) {
 					t.Errorf("begin before it is resolved: %v", err)
@@ -198,7 +193,6 @@ func TestTxnCommitUnknown(t *testing.T) {
 				if o, err := tx.Resolve(at.Context(t, at.Timeout)); o.State != broker.Confirmed {
 					t.Fatalf("resolved: %v, %v", o.State, err)
 				}
-				renewal.Remove()
 				at.WantStates(t, at.Settle(t, m.rcv, broker.Ack, m.ds...), broker.Confirmed)
 				m.stands(t, 2)
 				s.committed(t, m.out, 2)
@@ -207,47 +201,6 @@ func TestTxnCommitUnknown(t *testing.T) {
 				publishIn(t, tx, m.out, messages(1, 12)...)
 				commitTx(t, tx, broker.Confirmed)
 				s.committed(t, m.out, 3)
-			})
-		})
-	}
-}
-
-// The answer is lost, and before anybody asks franz-go gets itself a new epoch. That ends
-// the transaction, and is no other holder.
-func TestTxnCommitUnknownThenRenewed(t *testing.T) {
-	for name, f := range lostCommits {
-		t.Run(name, func(t *testing.T) {
-			onStages(t, func(t *testing.T, s *stage) {
-				m := move(t, s, 2)
-				tx, lost := m.unanswered(t, f)
-				lost.Remove()
-				var cl *kgo.Client
-				if !m.x.As(&cl) {
-					t.Fatal("no client")
-				}
-				// With transaction.version 1 Kafka itself fences who asks with a transaction open.
-				refused := s.real && !s.raises && name == "not applied"
-				at.Eventually(t, "the answer to a new epoch", func() bool {
-					_, _, err := cl.ProducerID(at.Context(t, at.Timeout))
-					return refused && (errors.Is(err, kerr.ProducerFenced) || errors.Is(err, kerr.InvalidProducerEpoch)) || !refused && err == nil
-				})
-				if refused {
-					if o, err := tx.Resolve(at.Context(t, at.Timeout)); o.State != broker.LeaseLost || !errors.Is(err, broker.ErrFenced) {
-						t.Errorf("resolved: %v, %v", o.State, err)
-					}
-					return
-				}
-				state, kind, visible := broker.Confirmed, error(nil), 3
-				if name == "not applied" {
-					state, kind, visible = broker.LeaseLost, broker.ErrAborted, 1
-				}
-				if o, err := tx.Resolve(at.Context(t, at.Timeout)); o.State != state || !errors.Is(err, kind) {
-					t.Fatalf("resolved: %v, %v", o.State, err)
-				}
-				tx = begin(t, m.x)
-				publishIn(t, tx, m.out, messages(1, 12)...)
-				commitTx(t, tx, broker.Confirmed)
-				s.committed(t, m.out, visible)
 			})
 		})
 	}

@@ -12,9 +12,10 @@ import (
 )
 
 // After some errors, such as UNKNOWN_SERVER_ERROR, franz-go stores the error instead of its
-// producer ID and fails every later call. Only a new client helps. But a new client takes
-// the transactional ID from its current holder, so the transactor first proves that it is
-// still that holder.
+// producer ID and fails every later call. It does the same after a commit whose outcome it
+// hasn't learned. The transactor then replaces the client. A new client takes the
+// transactional ID from its current holder, so the transactor first proves that it is still
+// that holder.
 
 // identity is a producer ID with its epoch.
 type identity struct {
@@ -76,7 +77,7 @@ func (t *transactor) replaceClient(ctx context.Context) error {
 // the previous holder, and waits until its open transaction is aborted
 // (KAF-F-28).
 func (t *transactor) connect(ctx context.Context) error {
-	cl, err := t.producers.NewClient(append(Versions(t.bumpsEpoch), kgo.TransactionalID(t.id), kgo.TransactionTimeout(t.scope.Timeout), kgo.WithHooks(t.epochRequests))...)
+	cl, err := t.producers.NewClient(append(Versions(t.bumpsEpoch), kgo.TransactionalID(t.id), kgo.TransactionTimeout(t.scope.Timeout))...)
 	if err != nil {
 		return err
 	}

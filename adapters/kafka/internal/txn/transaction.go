@@ -25,11 +25,10 @@ type transaction struct {
 	producer int64
 	epoch    int16
 
-	mu            sync.Mutex
-	ref           txnRef // where to look for its outcome
-	epochRequests int64  // the transactor's epochRequests count when ref was set
-	inputs        map[*group.Receiver]*inputs
-	offsetsOnly   bool // committed as plain offsets: nothing was published
+	mu          sync.Mutex
+	ref         txnRef // where to look for its outcome
+	inputs      map[*group.Receiver]*inputs
+	offsetsOnly bool // committed as plain offsets: nothing was published
 	// publishErr is the first publish error after which only Abort is allowed.
 	publishErr error
 }
@@ -60,7 +59,6 @@ func (x *transaction) recordProducerID(ctx context.Context) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.ref.ID, x.ref.Producer, x.ref.Epoch, x.ref.Raises = x.t.id, id, epoch, x.t.bumpsEpoch
-	x.epochRequests = x.t.epochRequests.Load()
 	return nil
 }
 
@@ -105,9 +103,6 @@ func (x *transaction) Commit(ctx context.Context) broker.Outcome {
 		}
 		return x.finishAborted(ctx, err)
 	}
-	if err := x.t.awaitPartitions(ctx); err != nil {
-		return x.notSent(err)
-	}
 	err := x.t.client().EndTransaction(ctx, kgo.TryCommit)
 	switch {
 	case err == nil:
@@ -119,20 +114,13 @@ func (x *transaction) Commit(ctx context.Context) broker.Outcome {
 	case errors.Is(err, kerr.OperationNotAttempted), errors.Is(err, kerr.UnknownTopicID):
 		return x.finishAborted(ctx, err) // no request was sent
 	}
+	// The adapter resolves the commit with its own requests, so franz-go never learns the
+	// outcome, and would refuse to begin another transaction (KAF-F-23).
+	x.t.last.Store(&identity{x.producer, x.epoch})
 	// Find out how the transaction ended, even if the error is a refusal. The
 	// refusal may be the response to franz-go's retry, after the first request
 	// took effect.
 	return x.resolve(ctx, err)
-}
-
-// awaitPartitions waits until the client knows which partitions were written
-// to. franz-go reports a topic's first records as stored before it saves the
-// topic's partitions. An EndTransaction in between finds no partitions, and
-// aborts or does nothing without an error (KAF-F-302). No record is buffered by
-// now, so AbortBufferedRecords only waits for the lock under which the
-// partitions are saved.
-func (t *transactor) awaitPartitions(ctx context.Context) error {
-	return t.client().AbortBufferedRecords(ctx)
 }
 
 // Resolve implements driver.Transaction.
@@ -146,19 +134,11 @@ func (x *transaction) Resolve(ctx context.Context) broker.Outcome {
 	return x.resolve(ctx, nil)
 }
 
-// errRenewed replaces a fencing error that the client may have caused itself. After a commit
-// without a response, franz-go requests a new epoch. The response to that request shows
-// whether the ID has another holder, and abortOpen checks it.
-var errRenewed = errors.New("the client has requested a new producer epoch after a commit without a response")
-
 func (x *transaction) resolve(ctx context.Context, first error) broker.Outcome {
 	x.mu.Lock()
-	p, asked := x.ref, x.epochRequests
+	p := x.ref
 	x.mu.Unlock()
 	done, err := endTransaction(ctx, x.t.client().Client, x.t.cluster, p, true)
-	if done != undecided && fencedProducer(err) && x.t.epochRequests.Load() != asked {
-		err = errRenewed
-	}
 	switch {
 	case done == doneCommit:
 		x.finish(true)
@@ -191,12 +171,7 @@ func (x *transaction) finishAborted(ctx context.Context, err error) broker.Outco
 	}
 	// The open transaction blocks read-committed consumers. If it can't be aborted now, the
 	// next Begin does it.
-	switch cerr := x.t.abortOpen(ctx); {
-	case errors.Is(cerr, broker.ErrFenced):
-		if errors.Is(err, errRenewed) { // the new epoch was refused
-			kind, err = broker.ErrFenced, cerr
-		}
-	case cerr != nil:
+	if cerr := x.t.abortOpen(ctx); cerr != nil && !errors.Is(cerr, broker.ErrFenced) {
 		x.t.cluster.Log.Warn("kafka: can't abort a transaction; the next Begin or the transaction's timeout will abort it", "transactor", x.t.id, "err", cerr)
 	}
 	return broker.Outcome{State: broker.LeaseLost, Err: broker.Errorf(kind, err, "commit on %s", x.t.id)}

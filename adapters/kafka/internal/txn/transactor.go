@@ -36,13 +36,12 @@ const (
 // sends its own requests for what franz-go can't do: committing another client's offsets,
 // and finding out how a commit ended (KAF-F-23).
 type transactor struct {
-	cluster       *client.Cluster
-	producers     *producer.Pool
-	id            string
-	prod          atomic.Pointer[producer.Client]
-	bumpsEpoch    bool // each transaction bumps the producer epoch: transaction.version 2 (KAF-F-18)
-	scope         broker.Scope
-	epochRequests *epochRequests
+	cluster    *client.Cluster
+	producers  *producer.Pool
+	id         string
+	prod       atomic.Pointer[producer.Client]
+	bumpsEpoch bool // each transaction bumps the producer epoch: transaction.version 2 (KAF-F-18)
+	scope      broker.Scope
 
 	last      atomic.Pointer[identity] // set while the client is stuck; see replaceClient
 	checked   sync.Map                 // names of topics whose READ permission Prepare has checked
@@ -53,16 +52,6 @@ type transactor struct {
 	fenced error // why this transactor no longer holds the ID
 	closed bool
 	dirty  bool // the last transaction must be aborted before the next
-}
-
-// epochRequests counts how often a client has requested a new epoch.
-type epochRequests struct{ atomic.Int64 }
-
-// OnBrokerWrite implements kgo.HookBrokerWrite.
-func (n *epochRequests) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
-	if key == kmsg.InitProducerID.Int16() {
-		n.Add(1)
-	}
 }
 
 // Open takes over a transactional ID. settles is true if the connection's receivers are
@@ -80,7 +69,7 @@ func Open(ctx context.Context, c *client.Cluster, producers *producer.Pool, id s
 	if err != nil {
 		return nil, client.Wrap(err, "open transactor %s", id)
 	}
-	t := &transactor{cluster: c, producers: producers, id: id, bumpsEpoch: raises, epochRequests: new(epochRequests), scope: broker.Scope{
+	t := &transactor{cluster: c, producers: producers, id: id, bumpsEpoch: raises, scope: broker.Scope{
 		Publishes: true, Settles: settles, Atomic: true, Isolated: true, Fences: true, Resolves: true, Prepares: true,
 		Timeout: timeout, Limit: limit, Note: scopeNote(settles, raises),
 	}}
@@ -246,8 +235,7 @@ func (t *transactor) abort(ctx context.Context) error {
 	}
 	err := cl.EndTransaction(ctx, kgo.TryAbort)
 	for tries := 0; err != nil && tries < 3 && ctx.Err() == nil && !fencedProducer(err); tries++ {
-		// After an unknown result, franz-go requests a new epoch, which aborts the
-		// transaction.
+		// After an unknown result, franz-go accepts only a repeat of the abort.
 		err = cl.EndTransaction(ctx, kgo.TryAbort)
 	}
 	if err == nil || fencedProducer(err) {
