@@ -51,7 +51,7 @@ var rules = []struct{ packages, imports string }{
 	{"broker/boundary", ""},
 	{"broker", ""},
 	{"broker/otel", "broker external"},
-	{"broker/...", "broker broker/boundary broker/internal/... internal/origin internal/sleep internal/throttle internal/transfer"},
+	{"broker/...", "broker broker/boundary broker/internal/... internal/handover internal/origin internal/sleep internal/throttle internal/transfer"},
 	{"brokertest/...", "broker broker/boundary internal/bubbletest"},
 
 	{"adapters/internal/...", "broker/... adapters/internal/... internal/sleep"},

@@ -188,6 +188,9 @@ func (c *consumer) shutDown(canReceive bool) (err error) {
 	c.mu.Lock()
 	stuck := c.tasks.byState[running]
 	if c.tasks.len > 0 {
+		for t := range c.tasks.all() {
+			t.d.endHandling()
+		}
 		l.stopSettling()
 		err = Errorf(ErrUnknownOutcome, errDrained, "%s not settled, %s still running", amount(c.tasks.len, "message"), amount(stuck, "handler"))
 	}

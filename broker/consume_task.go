@@ -120,12 +120,16 @@ func (f *inFlight) remove(t *task) {
 	f.bytes -= t.size
 	f.byState[t.state]--
 	t.state = released
+	t.d.endHandling()
 }
 
 func (f *inFlight) setState(t *task, s taskState) {
 	f.byState[t.state]--
 	f.byState[s]++
 	t.state = s
+	if s == delayed || s == nackDelayed {
+		t.d.endHandling()
+	}
 }
 
 func (f *inFlight) setParked(t *task, parked bool) {

@@ -7,6 +7,8 @@ import (
 	"runtime/debug"
 	"sync"
 	"time"
+
+	"github.com/onceline/onceline/internal/handover"
 )
 
 type workerPool struct {
@@ -39,7 +41,7 @@ type handlerCall struct {
 }
 
 // workerKey is the context key under which BatchHandler finds the worker.
-type workerKey struct{}
+type workerKey = handover.HandlerKey
 
 // usesPerContext is how many consecutive handler calls of a worker may share a context. They
 // share it because creating a context would be most of a delivery's cost. The limit keeps child
@@ -131,12 +133,13 @@ func (c *consumer) mayRunLocked(t *task) bool {
 	switch {
 	case c.opts.Semantics == AtMostOnce:
 		if c.life.handling.Err() == nil {
+			t.d.beginHandling()
 			return true
 		}
 		c.continueKeyLocked(t)
 		c.releaseLocked(t)
 		c.reportLocked(Errorf(ErrUnavailable, context.Cause(c.life.handling), "message %q was acked but not handled", t.d.ID))
-	case t.lease.lost, t.d.Stale():
+	case t.lease.lost, t.d.Stale(), !t.d.beginHandling():
 		c.abandonLocked(t)
 	case c.life.draining && time.Until(c.life.drainDeadline) <= pace.slowest:
 		c.returnKeyLocked(t)

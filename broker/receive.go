@@ -36,7 +36,8 @@ type Receiver interface {
 	// whether it did. Each adapter documents the types that it supports.
 	As(target any) bool
 	// Close commits the settles made so far, and releases the unsettled messages at once if
-	// the broker supports that. It is idempotent, and returns when ctx ends at the latest.
+	// the broker supports that. If handlers of [Consume] are still running, it first waits up
+	// to five seconds for them. It is idempotent, and returns when ctx ends at the latest.
 	Close(ctx context.Context) error
 }
 

@@ -155,7 +155,7 @@ func (c *conn) OpenReceiver(ctx context.Context, subscription string, opts ...br
 	if c.observe(ctx, err) != nil {
 		return nil, withEnsureHint(err)
 	}
-	r := &receiver{driver: d, name: subscription, entity: o.Entity, id: o.ID, conn: c, monitor: monitorOf(d, c.monitor)}
+	r := &receiver{closed: make(chan struct{}), driver: d, name: subscription, entity: o.Entity, id: o.ID, conn: c, monitor: monitorOf(d, c.monitor)}
 	if err := c.register(ctx, r, "open receiver", subscription); err != nil {
 		return nil, err
 	}

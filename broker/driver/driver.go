@@ -152,8 +152,12 @@ type Token struct {
 }
 
 // Epoch is the lifetime of a channel, a connection or an assignment. Once it has ended, settles
-// of its deliveries are refused without contacting the broker.
-type Epoch struct{ ended atomic.Bool }
+// of its deliveries are refused without contacting the broker. An adapter that ends an epoch
+// voluntarily should call [Drain] first.
+type Epoch struct {
+	ended    atomic.Bool
+	handlers handlerCount
+}
 
 // End ends the epoch. A nil epoch never ends.
 func (e *Epoch) End() { e.ended.Store(true) }

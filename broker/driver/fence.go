@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/handover"
 )
 
 // This file has the fence, the check that lets a delivery be settled only once, and only while
@@ -21,6 +22,7 @@ import (
 // that the adapter needs to settle it. All copies of a delivery share one lease.
 type lease struct {
 	state    atomic.Uint32 // a status, packed
+	handling atomic.Bool   // counted as a running handler; see BeginHandling
 	deadline atomic.Int64  // unix nanoseconds; 0: none
 	token    Token
 	receiver *receiver
@@ -72,6 +74,10 @@ func (l *lease) As(target any) bool {
 		return true
 	}
 	if self, ok := target.(*interface{ Settled() (broker.Action, bool) }); ok {
+		*self = l
+		return true
+	}
+	if self, ok := target.(*handover.Marker); ok {
 		*self = l
 		return true
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 
 	"github.com/onceline/onceline/broker"
@@ -24,8 +23,11 @@ type receiver struct {
 	gate    gate
 	busy    atomic.Bool // a Receive is in progress
 	late    error       // the error for the next Receive; only Receive uses it
-	once    sync.Once
-	err     error // the result of Close
+	closing atomic.Bool
+	closed  chan struct{} // closed when the first Close returns
+	err     error         // the result of Close
+
+	handlers handlerCount
 
 	streaming atomic.Bool
 	puller    atomic.Pointer[puller] // while a PullingReceiver streams
@@ -281,12 +283,16 @@ func (l consumeLink) Describe() string {
 func (l consumeLink) SetStall(err error, unready bool) { l.r.monitor.setStall(err, unready) }
 
 func (r *receiver) Close(ctx context.Context) error {
-	r.once.Do(func() {
-		r.stopPulling(ctx)
-		r.gate.shut()
-		r.err = r.driver.Close(ctx)
-		r.gate.wait(ctx)
-		r.conn.forget(r)
-	})
+	if r.closing.Swap(true) {
+		<-r.closed
+		return r.err
+	}
+	defer close(r.closed)
+	r.stopPulling(ctx)
+	r.gate.shut()
+	r.awaitHandlers(ctx)
+	r.err = r.driver.Close(ctx)
+	r.gate.wait(ctx)
+	r.conn.forget(r)
 	return r.err
 }

@@ -100,7 +100,8 @@ func (c *Cluster) Options(own ...kgo.Opt) []kgo.Opt {
 		// A resumed partition is fetched only after the broker's current fetch has
 		// returned, so keep that wait short. The default is five seconds.
 		kgo.FetchMaxWait(time.Second),
-		// This also limits a join request on a half-open connection, which fails
+		// A rebalance waits for running handlers within this time (see group.Receiver).
+		// It also limits a join request on a half-open connection, which fails
 		// ten seconds after this timeout.
 		kgo.RebalanceTimeout(30 * time.Second),
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/onceline/onceline/adapters/kafka/internal/client"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/broker/driver"
 )
 
 // onAssigned creates fresh state, with a new [driver.Epoch], for each newly
@@ -48,22 +49,47 @@ func (r *Receiver) onAssigned(_ context.Context, _ *kgo.Client, m map[string][]i
 	}
 }
 
-// onRevoked commits the settled offsets while the group still accepts them, and
-// then removes the revoked partitions. Setting this callback disables
-// franz-go's own commit on revocation (franz-go issue 406).
+// onRevoked hands partitions over to their next owner. The group waits for this call, for up
+// to its rebalance timeout. Setting this callback disables franz-go's own commit on revocation
+// (franz-go issue 406).
+//
+// Running handlers first get time to finish, because cancelling a handler doesn't recall a
+// request that it has sent. The settled offsets are then committed while the group still
+// accepts them. Removing the partitions cancels the remaining handlers, and the call returns
+// when those have returned too.
 func (r *Receiver) onRevoked(ctx context.Context, _ *kgo.Client, m map[string][]int32) {
+	var epochs []*driver.Epoch
 	r.mu.Lock()
-	closing := r.closing // if so, Close has already committed
-	r.mu.Unlock()
-	// franz-go also calls this at the end of a session in which no partition is revoked.
-	if !closing && len(m[r.topic]) > 0 {
-		ctx, cancel := context.WithTimeout(ctx, min(maxRevoke, r.opts.Session/2))
-		if err := r.commit(ctx, true); err != nil {
-			r.cluster.Warn(&r.Monitor, client.Wrap(err, "commit %s at a rebalance: settled messages will be redelivered", r.name))
+	for _, id := range m[r.topic] {
+		if p := r.parts[id]; p != nil {
+			p.revoked = true
+			epochs = append(epochs, &p.epoch)
 		}
-		cancel()
+	}
+	r.mu.Unlock()
+	// franz-go also calls this at the end of a session in which no partition is revoked, and
+	// after Close has committed and removed the partitions.
+	if len(epochs) == 0 {
+		r.onLost(ctx, nil, m)
+		return
+	}
+	timeout := r.cl.OptValue(kgo.RebalanceTimeout).(time.Duration)
+	handover, cancel := context.WithTimeout(r.polls, timeout*3/4) // the rest is for rejoining
+	defer cancel()
+	grace, cancel := context.WithTimeout(handover, timeout/6)
+	defer cancel()
+	driver.Drain(grace, epochs...)
+
+	ctx, cancel = context.WithTimeout(ctx, min(maxRevoke, r.opts.Session/2))
+	defer cancel()
+	if err := r.commit(ctx, true); err != nil {
+		r.cluster.Warn(&r.Monitor, client.Wrap(err, "commit %s at a rebalance: settled messages will be redelivered", r.name))
 	}
 	r.onLost(ctx, nil, m)
+	if !driver.Drain(handover, epochs...) && r.polls.Err() == nil {
+		r.cluster.Warn(&r.Monitor, broker.Errorf(broker.ErrLeaseLost, nil, "receive from %s: handlers of revoked partitions are still running after %s, "+
+			"so the next owner may overtake them; make them return when their context ends, or raise kgo.RebalanceTimeout", r.name, timeout*3/4))
+	}
 }
 
 // onLost removes the partitions that the member no longer owns, without

@@ -16,6 +16,7 @@ type partition struct {
 	epoch     driver.Epoch
 	id        int32
 	placed    bool             // franz-go has a start offset, and so fetches the partition
+	revoked   bool             // it is being handed over, so no more of its records are delivered
 	seek      *kgo.EpochOffset // where a suspended partition resumes, once that is known
 	committed int64            // offset committed at the broker; 0 if this assignment has committed none
 	commitTo  int64            // the offset after the last one that needs a plain commit
@@ -57,6 +58,9 @@ func (r *Receiver) deliverLocked(limit int, out *driver.Batch) {
 			return
 		}
 		r.setQueuedLocked(e, false)
+		if e.Record.part.revoked {
+			continue
+		}
 		d, t := out.Add()
 		record.Fill(d, e.Record.rec, e.Attempts)
 		t.Epoch, t.Tag, t.Sub, t.Ref = &e.Record.part.epoch, e.Handle, uint64(e.Record.part.id), e

@@ -1,0 +1,245 @@
+package contract_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	at "github.com/onceline/onceline/adapters/internal/adaptertest"
+	"github.com/onceline/onceline/adapters/kafka"
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/bubbletest"
+	"github.com/onceline/onceline/internal/sleep"
+)
+
+// orderedMode is a subscription that keeps each key's order among several consumers.
+type orderedMode struct {
+	mode
+	partitions int
+	kafka      kafka.Options
+}
+
+var orderedModes = []orderedMode{
+	{mode: mode{name: "memory"}},
+	{mode: mode{name: "sqs-fifo", emulator: "sqs"}},
+	{mode: mode{name: "pubsub", emulator: "pubsub"}},
+	{mode: mode{name: "servicebus", emulator: "servicebus"}},
+	{mode: mode{name: "nats", emulator: "nats"}},
+	{mode: mode{name: "nats-partitions", emulator: "nats"}, partitions: 4},
+	{mode: mode{name: "rabbitmq", emulator: "rabbitmq"}},
+	{mode: mode{name: "rabbitmq-window", emulator: "rabbitmq", query: "ordered-window=16"}},
+	{mode: mode{name: "rabbitmq-stream", emulator: "rabbitmq", query: "queue=stream&stream-port=PORT"}},
+	{mode: mode{name: "kafka", emulator: "kafka"}, partitions: 4},
+	{mode: mode{name: "kafka-eager", emulator: "kafka"}, partitions: 4, kafka: kafka.Options{Balancers: []kgo.GroupBalancer{kgo.RangeBalancer()}}},
+	{mode: mode{name: "kafka-kip-848", emulator: "kafka"}, partitions: 4, kafka: kafka.Options{NextGen: true}},
+}
+
+// handoverRig has a topic with three versions of each of eight keys. It records the order in
+// which the handlers' writes land.
+type handoverRig struct {
+	*rig
+	ordered orderedMode
+
+	mu     sync.Mutex
+	writes map[string][]string
+}
+
+const handoverKeys = 8
+
+func newHandoverRig(t *testing.T, m orderedMode) *handoverRig {
+	r := &handoverRig{rig: startBroker(t, m.mode), ordered: m, writes: map[string][]string{}}
+	r.entity = broker.Entity{Topic: "work", Group: "workers", Ordered: true, Partitions: m.partitions}
+	at.Ensure(t, r.observer, r.entity)
+	p := at.OpenPublisher(t, r.observer, r.entity.Topic)
+	for _, version := range []string{"v1", "v2", "v3"} {
+		for key := range handoverKeys {
+			at.Publish(t, p, broker.Message{ID: fmt.Sprint(key, version), Key: fmt.Sprint("key-", key), Body: []byte(version)})
+		}
+	}
+	return r
+}
+
+// subscribe opens a receiver on a connection of its own.
+func (r *handoverRig) subscribe() broker.Receiver {
+	if r.mode.emulator != "kafka" {
+		return at.Subscribe(r, r.connect(r.network.DialContext), r.entity)
+	}
+	o := r.ordered.kafka
+	o.Client = []kgo.Opt{kgo.SeedBrokers(r.emulator.Address()), kgo.Dialer(r.network.DialContext)}
+	c, err := kafka.New(r.Context(), o)
+	if err != nil {
+		r.Fatal(err)
+	}
+	r.Cleanup(func() { at.Close(r, c) })
+	return at.Subscribe(r, c, r.entity)
+}
+
+// consume runs Consume in the background, and closes the receiver when Consume returns. The
+// handler calls before, and then writes the message's version. stop begins a graceful shutdown.
+func (r *handoverRig) consume(from broker.Receiver, before broker.Handler, pauser *broker.Pauser) (stop func()) {
+	ctx, stop := context.WithCancel(context.Background())
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		_ = broker.Consume(ctx, from, func(ctx context.Context, d *broker.Delivery) error {
+			if err := before(ctx, d); err != nil {
+				return err
+			}
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			r.writes[d.Key] = append(r.writes[d.Key], string(d.Body))
+			return nil
+		}, broker.ConsumeOptions{Workers: handoverKeys, Pauser: pauser, ErrorHook: func(error) {}})
+		_ = from.Close(context.Background())
+	}()
+	r.Cleanup(func() { stop(); <-done })
+	return stop
+}
+
+func instant(context.Context, *broker.Delivery) error { return nil }
+
+// checkWrites waits for the remaining messages, and checks that no key went back to an older
+// version. Unless repeats is true, each version must have been written once.
+func (r *handoverRig) checkWrites(repeats bool) {
+	r.Helper()
+	unfinished := func() bool {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		finished := 0
+		for _, versions := range r.writes {
+			if slices.Contains(versions, "v3") {
+				finished++
+			}
+		}
+		return finished < handoverKeys
+	}
+	for deadline := time.Now().Add(90 * time.Second); unfinished() && time.Now().Before(deadline); {
+		time.Sleep(time.Second)
+	}
+	time.Sleep(5 * time.Second) // for late repeats
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for key := range handoverKeys {
+		got := r.writes[fmt.Sprint("key-", key)]
+		versions := got
+		if repeats {
+			versions = slices.Compact(slices.Clone(got))
+		}
+		if !slices.Equal(versions, []string{"v1", "v2", "v3"}) {
+			r.Errorf("key %d was written as %v", key, got)
+		}
+	}
+}
+
+// The first consumer's handlers are in a write that can't be recalled, when the consumer gives
+// its messages up voluntarily. The second consumer must not overtake that write.
+func TestHandoverWaitsForRunningHandlers(t *testing.T) {
+	for _, m := range orderedModes {
+		for _, event := range []string{"join", "pause", "shutdown", "close"} {
+			t.Run(m.name+"/"+event, func(t *testing.T) {
+				bubbletest.Run(t, func(t *testing.T) {
+					r := newHandoverRig(t, m)
+					began, landed := make(chan struct{}), make(chan struct{})
+					begin := sync.OnceFunc(func() { close(began) })
+					first, pauser := r.subscribe(), new(broker.Pauser)
+					stop := r.consume(first, func(context.Context, *broker.Delivery) error {
+						begin()
+						<-landed
+						return nil
+					}, pauser)
+					<-began
+					time.Sleep(time.Second)
+					r.consume(r.subscribe(), instant, nil)
+					slow := 12 * time.Second
+					switch event {
+					case "pause":
+						pauser.Pause()
+						time.AfterFunc(2*slow, pauser.Resume)
+					case "shutdown":
+						stop()
+					case "close":
+						slow = 4500 * time.Millisecond
+						go first.Close(context.Background())
+					}
+					time.Sleep(slow)
+					close(landed)
+					r.checkWrites(true)
+				})
+			})
+		}
+	}
+}
+
+func forEachKafkaMode(t *testing.T, f func(t *testing.T, r *handoverRig)) {
+	for _, m := range orderedModes {
+		if m.emulator == "kafka" {
+			t.Run(m.name, func(t *testing.T) {
+				bubbletest.Run(t, func(t *testing.T) { f(t, newHandoverRig(t, m)) })
+			})
+		}
+	}
+}
+
+// A cancelled handler would return while its request is still in flight, and the next owner
+// would repeat it.
+func TestRebalanceLetsShortHandlersFinish(t *testing.T) {
+	forEachKafkaMode(t, func(t *testing.T, r *handoverRig) {
+		began := make(chan struct{})
+		begin := sync.OnceFunc(func() { close(began) })
+		r.consume(r.subscribe(), func(ctx context.Context, d *broker.Delivery) error {
+			if begin(); !sleep.For(ctx, 4*time.Second) {
+				t.Errorf("the handler of %s was cancelled: %v", d.ID, context.Cause(ctx))
+			}
+			return ctx.Err()
+		}, nil)
+		<-began
+		r.consume(r.subscribe(), instant, nil)
+		r.checkWrites(false)
+	})
+}
+
+func TestRebalanceIsBounded(t *testing.T) {
+	for name, c := range map[string]struct {
+		hold   func(r *handoverRig, first broker.Receiver)
+		within time.Duration
+	}{
+		"plain Receive": {func(r *handoverRig, first broker.Receiver) { at.Receive(r, first, handoverKeys) }, 7 * time.Second},
+		"handlers that obey their context": {func(r *handoverRig, first broker.Receiver) {
+			r.consume(first, func(ctx context.Context, _ *broker.Delivery) error { <-ctx.Done(); return ctx.Err() }, nil)
+		}, 13 * time.Second},
+		"stuck handlers": {func(r *handoverRig, first broker.Receiver) {
+			r.consume(first, func(context.Context, *broker.Delivery) error { <-r.Context().Done(); return nil }, nil)
+		}, 30 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			forEachKafkaMode(t, func(t *testing.T, r *handoverRig) {
+				c.hold(r, r.subscribe())
+				time.Sleep(10 * time.Second)
+				if len(at.TryReceive(t, r.subscribe(), 1, c.within)) == 0 {
+					t.Errorf("the second member got no message within %s", c.within)
+				}
+			})
+		})
+	}
+}
+
+func TestCloseFromHandlerDoesNotWaitForItself(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		r := newHandoverRig(t, orderedModes[0])
+		first, took := r.subscribe(), make(chan time.Duration, handoverKeys)
+		r.consume(first, func(ctx context.Context, _ *broker.Delivery) error {
+			began := time.Now()
+			err := first.Close(ctx)
+			took <- time.Since(began)
+			return err
+		}, nil)
+		if d := <-took; d > 0 {
+			t.Errorf("Close took %s", d)
+		}
+	})
+}
