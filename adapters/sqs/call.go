@@ -64,7 +64,9 @@ func (op callGuard) HandleInitialize(ctx context.Context, in middleware.Initiali
 	if err == nil {
 		return out, meta, nil
 	}
-	if f := classify(err, nil); f.kind == broker.ErrUnauthorized && f.answered && !expired(err) {
+	if skewed(err) {
+		err = fmt.Errorf("the request's signature has the wrong time; check this host's clock: %w", err)
+	} else if f := classify(err, nil); f.kind == broker.ErrUnauthorized && f.answered && !expired(err) {
 		err = fmt.Errorf("needs valid credentials with the permission %s: %w", op.permission(f.code), err)
 	} else if isThrottling(f.code) {
 		err = throttle.Mark(err)
@@ -102,14 +104,8 @@ func single(client *awssqs.Client) *awssqs.Client {
 	})
 }
 
-// bodies is an HTTP client that wraps each request body in an outgoing. The wrapper records
-// whether the body was read, and hides its WriteTo method.
-//
-// WriteTo is hidden for this reason. The SDK closes a request's body as soon as the response
-// headers arrive. net/http may then still read it once more, to check for its end. The closed
-// body's WriteTo returns io.EOF, which net/http treats as a failed write, so it closes the
-// connection and loses the response (SQS-F-80). If that was a receive, its messages stay
-// invisible until their lease ends.
+// bodies is an HTTP client that wraps each request body in an outgoing, which records whether
+// the body was read.
 type bodies struct{ aws.HTTPClient }
 
 // Do implements aws.HTTPClient.

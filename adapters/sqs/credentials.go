@@ -7,20 +7,23 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/retry"
 	smithy "github.com/aws/smithy-go"
 	"github.com/aws/smithy-go/middleware"
 
 	"github.com/onceline/onceline/adapters/internal/renewal"
+	"github.com/onceline/onceline/broker"
 )
 
-// expiryWindow is how long before their expiry Dial renews credentials. By default the SDK
-// uses most kinds of credentials until the moment that they expire, so some requests arrive
-// with expired ones.
+// expiryWindow is how long before their expiry Dial renews the credentials of a
+// credential_process. The SDK uses those until the moment that they expire, so some requests
+// would arrive with expired ones. It renews other credentials early by itself.
 const expiryWindow = time.Minute
 
 func renewEarly(o *aws.CredentialsCacheOptions) { o.ExpiryWindow = max(o.ExpiryWindow, expiryWindow) }
 
-// credentialGuard is a middleware that renews expired credentials.
+// credentialGuard is a middleware that renews expired credentials, and repeats a request
+// that was signed with the wrong time.
 type credentialGuard struct {
 	provider aws.CredentialsProvider
 	tracker  renewal.Tracker
@@ -51,13 +54,14 @@ func (g *credentialGuard) Retrieve(ctx context.Context) (aws.Credentials, error)
 func (*credentialGuard) ID() string { return "OncelineCredentialGuard" }
 
 // HandleInitialize implements middleware.InitializeMiddleware. A request with expired
-// credentials has no effect, so it is sent once more with new ones.
+// credentials or an outdated signature has no effect, so it is sent once more. By then the SDK
+// has corrected its clock from the response's Date header.
 func (g *credentialGuard) HandleInitialize(ctx context.Context, in middleware.InitializeInput, next middleware.InitializeHandler) (middleware.InitializeOutput, middleware.Metadata, error) {
 	out, meta, err := next.HandleInitialize(ctx, in)
-	if expired(err) {
-		if cache, ok := g.provider.(interface{ Invalidate() }); ok {
-			cache.Invalidate()
-		}
+	if cache, ok := g.provider.(interface{ Invalidate() }); ok && expired(err) {
+		cache.Invalidate()
+	}
+	if expired(err) || skewed(err) {
 		if repeat, allowed := forRepeat(ctx); allowed {
 			out, meta, err = next.HandleInitialize(repeat, in)
 		}
@@ -65,7 +69,7 @@ func (g *credentialGuard) HandleInitialize(ctx context.Context, in middleware.In
 	switch {
 	case err == nil:
 		g.tracker.Accepted()
-	case unsigned(err), expired(err):
+	case unsigned(err), expired(err), skewed(err):
 		err = g.tracker.Failed(err)
 	}
 	return out, meta, err
@@ -86,4 +90,18 @@ func unsigned(err error) bool {
 func expired(err error) bool {
 	api, ok := errors.AsType[smithy.APIError](err)
 	return ok && strings.HasPrefix(api.ErrorCode(), "ExpiredToken")
+}
+
+// skewed reports whether a service refused a request because of the time in its signature. That
+// happens if the clock is wrong, or if the machine was suspended after signing (SQS-F-721).
+func skewed(err error) bool {
+	api, ok := errors.AsType[smithy.APIError](err)
+	if !ok || unsigned(err) {
+		return false
+	}
+	code, message := api.ErrorCode(), api.ErrorMessage()
+	return code == "RequestExpired" || code == "RequestTimeTooSkewed" ||
+		strings.HasPrefix(message, "Signature expired") || strings.HasPrefix(message, "Signature not yet current") ||
+		// The SDK marks an authorization error as retryable if the response's time is far off.
+		kindOfCode(code, message) == broker.ErrUnauthorized && retry.RetryableError{}.IsErrorRetryable(err) == aws.TrueTernary
 }

@@ -15,6 +15,7 @@ import (
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/credentials"
+	"github.com/aws/aws-sdk-go-v2/credentials/processcreds"
 	"github.com/aws/aws-sdk-go-v2/service/sns"
 	awssqs "github.com/aws/aws-sdk-go-v2/service/sqs"
 	"github.com/aws/aws-sdk-go-v2/service/sts"
@@ -123,7 +124,7 @@ func (t *target) endpoint() string {
 
 // config returns the SDK's default configuration, with the URL's overrides.
 func (t *target) config(ctx context.Context) (aws.Config, error) {
-	load := []func(*config.LoadOptions) error{config.WithCredentialsCacheOptions(renewEarly)}
+	var load []func(*config.LoadOptions) error
 	if t.region != "" {
 		load = append(load, config.WithRegion(t.region))
 	}
@@ -137,6 +138,10 @@ func (t *target) config(ctx context.Context) (aws.Config, error) {
 		load = append(load, config.WithCredentialsProvider(credentials.NewStaticCredentialsProvider(anonymousKey, anonymousKey, "")))
 	}
 	cfg, err := config.LoadDefaultConfig(ctx, load...)
+	if err == nil && aws.IsCredentialsProvider(cfg.Credentials, (*processcreds.Provider)(nil)) {
+		// For other providers, this option would shorten the SDK's own renewal period.
+		cfg, err = config.LoadDefaultConfig(ctx, append(load, config.WithCredentialsCacheOptions(renewEarly))...)
+	}
 	if err != nil {
 		kind := broker.ErrInvalid
 		if t.profile != "" {

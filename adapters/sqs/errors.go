@@ -54,7 +54,7 @@ func kindOfCode(code, message string) error {
 		return broker.ErrBusy
 	case "AccessDenied", "AccessDeniedException", "AuthFailure", "InvalidSecurity", "InvalidClientTokenId", "UnrecognizedClientException",
 		"SignatureDoesNotMatch", "InvalidSignatureException", "MissingAuthenticationToken", "MissingAuthenticationTokenException",
-		"ExpiredToken", "ExpiredTokenException", "IncompleteSignature", "OptInRequired", "NotAuthorized",
+		"ExpiredToken", "ExpiredTokenException", "RequestExpired", "RequestTimeTooSkewed", "IncompleteSignature", "OptInRequired", "NotAuthorized",
 		"KmsAccessDenied", "KMS.AccessDeniedException", "KmsOptInRequired", "KMS.OptInRequired",
 		"AuthorizationError", "KMSAccessDenied", "KMSOptInRequired":
 		return broker.ErrUnauthorized

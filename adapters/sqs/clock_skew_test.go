@@ -1,0 +1,71 @@
+package sqs
+
+import (
+	"context"
+	"errors"
+	"math"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	at "github.com/onceline/onceline/adapters/internal/adaptertest"
+	"github.com/onceline/onceline/broker"
+)
+
+// checkSigningTime plays a service whose clock is ahead by skew. It refuses a request whose
+// signature is over 15 minutes off (SQS-F-721).
+func checkSigningTime(skew time.Duration, code, message string) hook {
+	return func(r *http.Request, next func(*http.Request) (*http.Response, error)) (resp *http.Response, err error) {
+		signed, err := time.Parse("20060102T150405Z", r.Header.Get("X-Amz-Date"))
+		if err != nil {
+			return nil, err
+		}
+		if time.Now().Add(skew).Sub(signed).Abs() > 15*time.Minute {
+			resp, err = refuse(1, http.StatusForbidden, code, message)(r, next)
+		} else {
+			resp, err = next(r)
+		}
+		if err == nil {
+			resp.Header.Set("Date", time.Now().Add(skew).UTC().Format(http.TimeFormat))
+		}
+		return resp, err
+	}
+}
+
+func TestClockErrorFailsNoCall(t *testing.T) {
+	for name, service := range map[string]hook{
+		"behind":     checkSigningTime(20*time.Minute, "SignatureDoesNotMatch", "Signature expired: 1 is now earlier than 2"),
+		"ahead":      checkSigningTime(-20*time.Minute, "InvalidSignatureException", "Signature not yet current: 2 is still later than 1"),
+		"other text": checkSigningTime(20*time.Minute, "InvalidSignatureException", "invalid"),
+	} {
+		for _, first := range []string{"SendMessageBatch", "ReceiveMessage", "DeleteMessageBatch"} {
+			t.Run(name+"/"+first, func(t *testing.T) {
+				virtualKinds(t, time.Minute, func(t *testing.T, _ bool, w *tap, p broker.Publisher, r broker.Receiver) {
+					w.on(first, service)
+					at.Publish(t, p, at.Message("m"))
+					at.Ack(t, *at.ReceiveOne(t, r))
+				})
+			})
+		}
+	}
+}
+
+func TestClockErrorIsFinalOnlyIfItPersists(t *testing.T) {
+	virtualKinds(t, time.Minute, func(t *testing.T, _ bool, w *tap, _ broker.Publisher, r broker.Receiver) {
+		w.on("ReceiveMessage", refuse(math.MaxInt, http.StatusForbidden, "SignatureDoesNotMatch", "Signature expired: 1 is now earlier than 2"))
+		begun := time.Now()
+		err := broker.Consume(at.Context(t, time.Hour), r, func(context.Context, *broker.Delivery) error { return nil }, broker.ConsumeOptions{ErrorHook: func(error) {}})
+		if took := time.Since(begun); !errors.Is(err, broker.ErrUnauthorized) || took < 5*time.Minute || !strings.Contains(err.Error(), "clock") {
+			t.Errorf("Consume returned after %s: %v", took, err)
+		}
+	})
+}
+
+func TestWrongSecretIsFinalAtOnce(t *testing.T) {
+	virtualKinds(t, time.Minute, func(t *testing.T, _ bool, w *tap, p broker.Publisher, _ broker.Receiver) {
+		w.on("SendMessageBatch", refuse(1, http.StatusForbidden, "SignatureDoesNotMatch", "The request signature we calculated does not match"))
+		_, err := p.Publish(t.Context(), at.Message("m"))
+		at.WantErr(t, err, broker.ErrUnauthorized)
+	})
+}
