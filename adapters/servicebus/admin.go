@@ -260,7 +260,8 @@ func (c *conn) ensureSubscription(ctx context.Context, e broker.Entity, s source
 	if err != nil || created { // a new subscription has the default rule
 		return err
 	}
-	return c.checkRules(ctx, s)
+	c.warnIfNoRule(ctx, s)
+	return nil
 }
 
 // createWithLimit calls create with the delivery limit of e, or with nil for the service's

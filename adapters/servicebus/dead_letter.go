@@ -103,10 +103,11 @@ func (c *conn) ensureDeadLetter(ctx context.Context, e broker.Entity) error {
 			}
 		}
 		c.unused.forget(e.DeadLetter)
-		if requests == nil && (f.queue || e.Group != "") { // a group's Ensure adds the subscription next
+		if requests == nil {
+			if !f.queue && e.Group == "" { // a group's Ensure adds the subscription next
+				c.warnIfDeadLettersAreDropped(ctx, e)
+			}
 			return nil
-		} else if requests == nil {
-			return c.checkDeadLetterTopic(ctx, e)
 		}
 		// Another client may have created it first.
 		if f, err = c.topicFacts(ctx, e.DeadLetter); err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/onceline/onceline/broker"
 )
 
-func TestEnsureRefusesRouteThatDropsMessages(t *testing.T) {
+func TestEnsureWarnsOfRouteThatDropsMessages(t *testing.T) {
 	e := broker.Entity{Topic: "t", Subscription: "t/s", DeadLetter: "dead"}
 	for name, damage := range map[string]func(*testing.T, *admin.Client) (any, error){
 		"a subscription without rules": func(t *testing.T, a *admin.Client) (any, error) {
@@ -31,7 +31,9 @@ func TestEnsureRefusesRouteThatDropsMessages(t *testing.T) {
 			if _, err := damage(t, a); err != nil {
 				t.Fatal(err)
 			}
-			at.WantErr(t, c.Ensure(t.Context(), e), broker.ErrConflict)
+			warnings := at.WatchErrors(t, c)
+			at.Ensure(t, c, e)
+			warnings.Wait(t, broker.ErrConflict)
 		})
 	}
 }

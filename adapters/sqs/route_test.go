@@ -111,10 +111,9 @@ func TestEnsureRefusesRouteThatDropsMessages(t *testing.T) {
 		entity     broker.Entity
 		attributes []string
 	}{
-		"MaximumMessageSize": {broker.Entity{Topic: "orders", MaxBody: 600_000}, []string{"MaximumMessageSize", "262144"}},
-		"alias/aws/sqs":      {broker.Entity{Topic: "orders"}, []string{"KmsMasterKeyId", "alias/aws/sqs"}},
-		"denies":             {broker.Entity{Topic: "orders"}, []string{"Policy", `{"Statement":[{"Effect":"Deny","Principal":"*","Action":"sqs:*","Condition":{"ArnNotEquals":{"aws:SourceArn":"other"}}}]}`}},
-		"inbox.fifo":         {broker.Entity{Topic: "orders.fifo"}, nil},
+		"alias/aws/sqs": {broker.Entity{Topic: "orders"}, []string{"KmsMasterKeyId", "alias/aws/sqs"}},
+		"denies":        {broker.Entity{Topic: "orders"}, []string{"Policy", `{"Statement":[{"Effect":"Deny","Principal":"*","Action":"sqs:*","Condition":{"ArnNotEquals":{"aws:SourceArn":"other"}}}]}`}},
+		"inbox.fifo":    {broker.Entity{Topic: "orders.fifo"}, nil},
 	} {
 		inCloud(t, func(t *testing.T, s cloud) {
 			s.create("inbox", x.attributes...)

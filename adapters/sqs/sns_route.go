@@ -115,16 +115,18 @@ func (c *conn) warnOfNoRedrive(q *Queue, err error) error {
 	return nil
 }
 
-// admitTopic makes q accept all messages of t, or returns ErrConflict. It changes only the
-// queue's policy, and only by adding a statement.
+// admitTopic makes q accept the messages of t. It returns ErrConflict if q definitely refuses
+// all of them, and reports a warning if q may refuse some. It changes only the queue's policy,
+// and only by adding a statement.
 func (c *conn) admitTopic(ctx context.Context, t, q *Queue) error {
 	conflict := func(cause error, format string, args ...any) error {
 		return broker.Errorf(broker.ErrConflict, cause, "ensure %s: SNS can't deliver to %s: %s", t.Name, q.Name, fmt.Sprintf(format, args...))
 	}
-	switch {
-	case q.MaxMessage < t.MaxMessage:
-		return conflict(nil, "the topic accepts %d bytes and the queue only %d; raise the queue's MaximumMessageSize", t.MaxMessage, q.MaxMessage)
-	case strings.HasSuffix(q.kmsKey, "alias/aws/sqs"): // SQS-F-709
+	if q.MaxMessage < t.MaxMessage {
+		c.ReportWarning(broker.Errorf(broker.ErrConflict, nil, "ensure %s: SNS will discard messages over %d bytes, which the topic accepts and the queue %s doesn't; "+
+			"raise the queue's MaximumMessageSize to %d", t.Name, q.MaxMessage, q.Name, t.MaxMessage))
+	}
+	if strings.HasSuffix(q.kmsKey, "alias/aws/sqs") { // SQS-F-709
 		return conflict(nil, "the queue is encrypted with alias/aws/sqs; use SQS-managed encryption, or your own KMS key with a policy that allows SNS to use it")
 	}
 	text, deadline := q.policy, time.Now().Add(policyTimeout)
@@ -144,9 +146,15 @@ func (c *conn) admitTopic(ctx context.Context, t, q *Queue) error {
 		case time.Now().After(deadline):
 			return conflict(nil, "the statement that lets the topic send is still missing from the queue's policy after %s; another client may be overwriting it", policyTimeout)
 		case fresh: // write only a policy that was just read, to avoid undoing another client's change
-			if err := c.writePolicy(ctx, q, policy.allowing(t.ARN, q.ARN)); errors.Is(err, broker.ErrUnauthorized) {
+			mayAllow := policy.applies("Allow", t.ARN, q.ARN) == undecided
+			switch err := c.writePolicy(ctx, q, policy.allowing(t.ARN, q.ARN)); {
+			case errors.Is(err, broker.ErrUnauthorized) && mayAllow:
+				c.ReportWarning(broker.Errorf(broker.ErrConflict, err, "ensure %s: the policy of %s has only an Allow statement whose condition can't be evaluated; "+
+					"if it doesn't apply to SNS, the messages are discarded", t.Name, q.Name))
+				return nil
+			case errors.Is(err, broker.ErrUnauthorized):
 				return conflict(err, "the queue's policy does not let the topic send to it")
-			} else if err != nil {
+			case err != nil:
 				return err
 			}
 		}
