@@ -85,7 +85,9 @@ func TestTransactorAfterAFailedInitProducerID(t *testing.T) {
 			x := open()
 			tx := begin(t, x)
 			publishIn(t, tx, "t", messages(1, 0)...)
-			c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.EndTxn}, TopLevel: true}) // the client then asks for a new epoch
+			c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: kerr.UnknownProducerID})
+			c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.EndTxn}, TopLevel: true, Err: kerr.InvalidProducerIDMapping}) // the client then requests a new epoch
+			_, _ = tx.Publish(ctx, "t", messages(1, 2)...)
 			outage := c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.InitProducerID}, TopLevel: true, Count: -1})
 			_ = tx.Abort(ctx)
 			if _, err := x.Begin(ctx); !errors.Is(err, broker.ErrUnavailable) || errors.Is(err, broker.ErrFenced) {
