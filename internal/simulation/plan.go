@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -49,6 +50,8 @@ type Config struct {
 	// RealTime shortens the plan's durations tenfold and drops its idle periods, for a
 	// run outside a bubble.
 	RealTime bool
+	// Schedule is a result of the function [Schedule]. If set, it replaces the other fields.
+	Schedule json.RawMessage `json:",omitempty"`
 }
 
 // Plan holds the settings that a seed determines. The rounds of traffic and
@@ -63,13 +66,17 @@ type Plan struct {
 	MaxDeliveries int           // unless the mode's own is lower
 	Skew          time.Duration // the offset of the broker's clock
 
-	types []FaultType // each seed uses a subset, so that rare combinations get their turn
-	rand  *rand.Rand
+	types  []FaultType // each seed uses a subset, so that rare combinations get their turn
+	rand   *rand.Rand
+	stored []round // the remaining rounds of Config.Schedule
 }
 
 // NewPlan derives the settings of a run from c.Seed, such as the number of consumers and the
-// fault types to inject.
+// fault types to inject. It panics if c.Schedule is invalid.
 func NewPlan(c Config) *Plan {
+	if c.Schedule != nil {
+		return loadPlan(c.Schedule)
+	}
 	r := rand.New(rand.NewPCG(c.Seed, 0))
 	p := &Plan{Config: c, rand: r, Outbox: c.Seed%2 == 0, GroupCommit: c.Seed%4 == 2, Ordered: r.IntN(3) > 0,
 		Consumers: 1 + r.IntN(2), Workers: pick(r, 1, 4, 8), MaxDeliveries: pick(r, 5, 10)}
@@ -175,6 +182,10 @@ type round struct {
 // of Config.Without, so removing a fault type changes nothing else.
 func (p *Plan) nextRound() round {
 	var next round
+	if p.rand == nil {
+		next, p.stored = p.stored[0], p.stored[1:]
+		return next
+	}
 	var previous event
 	var length time.Duration
 	for i := range 2 + p.rand.IntN(8) {

@@ -1,9 +1,11 @@
 package simulation_test
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -20,6 +22,7 @@ var (
 	realTime  = flag.Bool("sim.realtime", false, "run in real time with shorter faults; give a short -sim.length")
 	trace     = flag.Bool("sim.trace", false, "print everything that happens")
 	wire      = flag.Bool("sim.wire", false, "as -sim.trace, with the requests that the emulator gets")
+	store     = flag.String("sim.store", "", "write the schedule of the first seed to this file")
 	brief     = flag.Bool("sim.brief", false, "print one line for each failure, and go on with the next seed")
 )
 
@@ -38,6 +41,13 @@ func TestSimulation(t *testing.T) {
 		}
 		config.Without = append(config.Without, sim.FaultType(name))
 	}
+	if *store != "" {
+		config.Seed = *firstSeed
+		schedule, err := sim.Schedule(config)
+		if err = errors.Join(err, os.WriteFile(*store, append(schedule, '\n'), 0o666)); err != nil {
+			t.Fatal(err)
+		}
+	}
 	for _, m := range modes() {
 		t.Run(m.Name, func(t *testing.T) {
 			t.Parallel()
@@ -46,22 +56,24 @@ func TestSimulation(t *testing.T) {
 	}
 }
 
-// TestSeedsOfPastFailuresPass repeats seeds that found a fault. A change to the plan's random draws
-// gives them other schedules.
+// TestSeedsOfPastFailuresPass repeats the schedules that found a fault. Each is stored as
+// testdata/MODE/FAULT.json; see -sim.store.
 func TestSeedsOfPastFailuresPass(t *testing.T) {
-	for name, c := range map[string]struct {
-		mode string
-		seed uint64
-	}{
-		"share receiver spins while acks fail":   {"kafka-share", 4},
-		"expelled member delivers acked records": {"kafka-group-848", 21},
-	} {
-		t.Run(name, func(t *testing.T) {
+	files, _ := filepath.Glob("testdata/*/*.json")
+	if len(files) == 0 {
+		t.Fatal("testdata has no schedules")
+	}
+	for _, file := range files {
+		t.Run(strings.TrimSuffix(filepath.Base(file), ".json"), func(t *testing.T) {
 			t.Parallel()
-			j := job{Mode: c.mode, Config: sim.Config{Seed: c.seed, Length: 10 * time.Minute}, Patience: patience}
+			schedule, err := os.ReadFile(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			j := job{Mode: filepath.Base(filepath.Dir(file)), Config: sim.Config{Schedule: schedule}, Patience: patience}
 			switch o := j.run(t); {
 			case o.Violation != nil:
-				t.Error(report(j, o))
+				t.Error(describe(o))
 			case o.Frozen != nil:
 				t.Skipf("incomplete: the virtual clock froze after %v in %s", o.Simulated, o.Frozen.Mutex)
 			}
