@@ -264,7 +264,7 @@ func (b *Batch) Add() (*broker.Delivery, *Token) {
 	if b.deliveries == nil {
 		b.Grow(min(b.max, 8))
 	}
-	if n := cap(b.deliveries); len(b.deliveries) == n {
+	if n := cap(b.leases); len(b.leases) == n {
 		if n < b.max {
 			b.Grow(min(b.max, 2*n))
 		} else { // keep deliveries beyond max, which would otherwise be stranded
@@ -280,16 +280,17 @@ func (b *Batch) Add() (*broker.Delivery, *Token) {
 // Grow reserves capacity for n deliveries in total. An adapter can call it if it knows
 // how many it will add.
 func (b *Batch) Grow(n int) {
-	if n <= cap(b.deliveries) {
+	if n <= cap(b.leases) {
 		return
 	}
-	deliveries := make([]broker.Delivery, len(b.deliveries), n)
-	copy(deliveries, b.deliveries)
+	if n > cap(b.deliveries) {
+		b.deliveries = append(makeDeliveries(n), b.deliveries...)
+	}
 	leases := make([]lease, len(b.leases), n)
 	for i := range b.leases {
 		leases[i].token = b.leases[i].token
 	}
-	b.deliveries, b.leases = deliveries, leases
+	b.leases = leases
 }
 
 // Len returns the number of deliveries that were added.

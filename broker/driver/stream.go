@@ -228,10 +228,14 @@ func (p *puller) pull(g *pullGroup, size, expected int) {
 	default: // there is a backlog
 		p.allowed = min(p.allowed+8, p.limits.Requests)
 	}
-	if p.admitLocked(ds, expected) {
-		p.arrived = append(p.arrived, ds...)
-	} else {
+	switch {
+	case !p.admitLocked(ds, expected):
 		p.rejectLocked(g, ds)
+	case len(p.arrived) == 0:
+		p.arrived = ds
+	default:
+		p.arrived = append(p.arrived, ds...)
+		p.r.RecycleDeliveries(ds)
 	}
 	var excess []broker.Delivery
 	if g.running == 0 {
