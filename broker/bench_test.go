@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onceline/onceline/adapters/memory"
 	"github.com/onceline/onceline/broker"
 )
 
@@ -83,7 +84,43 @@ func BenchmarkConsume(b *testing.B) {
 	}
 }
 
-// Consume allocates one task for a message, and no goroutine, channel, timer or context.
+// BenchmarkConsumeUnwrapped includes package driver and the memory broker's receive path.
+func BenchmarkConsumeUnwrapped(b *testing.B) {
+	mem := memory.New()
+	defer mem.Close()
+	conn := mem.Conn()
+	defer conn.Close(b.Context())
+	e := broker.Entity{Topic: "orders", Group: "billing"}
+	if err := conn.Ensure(b.Context(), e); err != nil {
+		b.Fatal(err)
+	}
+	r, err := broker.Subscribe(b.Context(), conn, e)
+	if err != nil {
+		b.Fatal(err)
+	}
+	p, err := conn.OpenPublisher(b.Context(), "orders")
+	for i := 0; i < b.N && err == nil; i++ {
+		_, err = p.Publish(b.Context(), broker.Message{ID: fmt.Sprint(i)})
+	}
+	if err != nil {
+		b.Fatal(err)
+	}
+	ctx, stop := context.WithCancel(b.Context())
+	defer stop()
+	var handled atomic.Int64
+	b.ReportAllocs()
+	b.ResetTimer()
+	if err := broker.Consume(ctx, r, func(context.Context, *broker.Delivery) error {
+		if handled.Add(1) == int64(b.N) {
+			stop()
+		}
+		return nil
+	}, broker.ConsumeOptions{}); err != nil {
+		b.Fatal(err)
+	}
+}
+
+// Consume allocates a task and the handler's copy for a message, and no goroutine, channel, timer or context.
 func TestConsumeAllocations(t *testing.T) {
 	if raceEnabled {
 		t.Skip("allocations of the race detector count too")
@@ -95,7 +132,7 @@ func TestConsumeAllocations(t *testing.T) {
 				t.Fatal(err)
 			}
 		}) / n
-		if allocs > 2 {
+		if allocs > 2.5 {
 			t.Errorf("%s: %.2f allocations for a message", l.name, allocs)
 		}
 	}

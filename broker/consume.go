@@ -36,53 +36,33 @@ type Handler func(ctx context.Context, d *Delivery) error
 // protocol has no confirmation. Pending and Unknown acks are repeated for up to
 // SettleTimeout. A handler's error goes to the hook, and the message is not retried.
 //
+// # Retries
+//
+// A message's delay depends only on its own history, unless memory is full. A failed message
+// without a key is nacked with its backoff. A keyed or postponed message is parked: it waits in
+// the process, and Delivery.Attempt doesn't count its retries. If the room for parked messages
+// is full, they are nacked too, so that other messages can be fetched.
+//
+// If five different messages fail in a row, Consume assumes an outage. Until a handler succeeds
+// or ConsumeOptions.MaxOutage has passed, it paces the retries and dead-letters no failed
+// message. First attempts continue. A consumer that makes no progress reports [ErrStalled] to
+// the hook and in [Health].
+//
 // # Order
 //
-// Deliveries with the same Key are handled one at a time, in the order they arrived. A keyed
-// message that fails stays in flight and is retried before the later messages of its key.
-// Delivery.Attempt doesn't count these retries, but Consume dead-letters the message after
-// Entity.MaxDeliveries failures if the receiver knows that limit (see [ReceiverLimits]). Its
-// key then continues. A failed message without a key is nacked with the delay.
+// Deliveries with the same Key are handled one at a time, in the order they arrived. A failed
+// one is retried before the later ones, until it is dead-lettered. Once a keyed message has gone
+// back to the broker, the order depends on the broker; see Entity.Ordered.
 //
-// In some cases Consume nacks a keyed message instead, together with the later messages of its
-// key. It does so if the lease would end before the retry, if a [Postpone] is longer than
-// Backoff.Max, if the message has waited too long for a worker, or if Consume ends. The order
-// then depends on the broker; see Entity.Ordered.
+// # Leases and settling
 //
-// # Protecting healthy messages
+// Leases are extended, and finished deliveries are settled, in batches. If a lease is lost or a
+// partition moves, the handler's context ends with the cause ErrLeaseLost, and its result is not
+// settled. No handler starts for a delivery that is [Delivery.Stale].
 //
-// If five different messages fail with no success in between, Consume assumes an outage. It
-// keeps the failed messages in flight, and fetches only a few new ones to test for a recovery.
-// It dead-letters none of them until a handler succeeds or ConsumeOptions.MaxOutage has passed.
-//
-// Messages that wait for a retry, and the later messages of their keys, don't count against
-// the prefetch limit, up to 2,048 of them.
-//
-// If the subscription has a delivery limit, messages that keep being redelivered run one at a
-// time, in an order that reverses with each delivery. A message that crashes the process
-// therefore doesn't take the other messages in flight to the dead-letter queue. On an ordered
-// subscription, it still takes the later messages of its own key. On an unordered subscription,
-// the messages of a key can change places in their last two deliveries.
-//
-// If Consume has messages and makes no progress, it reports [ErrStalled] to the hook and in
-// [Health].
-//
-// # Leases
-//
-// Leases are extended in batches, LeaseMargin before they end or slightly earlier. If a lease
-// is lost or a partition moves, the handler's context ends with the cause ErrLeaseLost, and its
-// result is not settled. No handler starts for a delivery that is [Delivery.Stale].
-//
-// If leases can't be extended, Consume times its handlers and fetches only as many
-// deliveries as they can finish in time. A delivery that has waited too long is nacked.
-//
-// # Settling
-//
-// Finished deliveries are settled in batches. A settle without a response is repeated until
-// the lease ends. Pending outcomes count as done, and are checked with later settles and at
-// the end. If the broker can't delay a nack, the message stays in flight for the delay. A
-// message that can't be dead-lettered is nacked with Backoff.Max and reported to the hook.
-// It is never acked.
+// A settle without a response is repeated until the lease ends. Pending outcomes count as done,
+// and are checked later. If the broker can't delay a nack, the message stays in flight for the
+// delay. A message that can't be dead-lettered is nacked with Backoff.Max, and never acked.
 //
 // # Shutdown
 //
@@ -101,6 +81,8 @@ type Handler func(ctx context.Context, d *Delivery) error
 // If Receive fails with ErrClosed, ErrNotFound, ErrUnauthorized, ErrInvalid, ErrConflict or
 // ErrUnsupported, Consume shuts down in the same way and returns that error. Other errors go
 // to the hook, and Receive is called again after a pause.
+//
+// docs/reference/consume.md has the full rules and their limits.
 func Consume(ctx context.Context, r Receiver, h Handler, o ConsumeOptions) error {
 	if r == nil || h == nil {
 		return Errorf(ErrInvalid, nil, "consume: a receiver and a handler are required")

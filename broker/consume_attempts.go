@@ -20,8 +20,9 @@ type attempts struct {
 }
 
 type history struct {
-	failures      int
-	postponements int // postponements that led to a nack, and so raised the delivery count
+	failures  int
+	excused   int  // nacks that raised the delivery count although the message was not at fault
+	postponed bool // a handler has postponed the message
 }
 
 // update adds change to the history of d's message and returns the result. If the message has
@@ -40,7 +41,8 @@ func (a *attempts) update(d *Delivery, change history) history {
 		}
 	}
 	h.failures += change.failures
-	h.postponements += change.postponements
+	h.excused += change.excused
+	h.postponed = h.postponed || change.postponed
 	a.young[key] = h
 	return h
 }
@@ -48,8 +50,8 @@ func (a *attempts) update(d *Delivery, change history) history {
 // fail counts a failure of d and returns the total.
 func (a *attempts) fail(d *Delivery) int { return a.update(d, history{failures: 1}).failures }
 
-// knows reports whether d's message has a history, which means that it has failed or been
-// postponed in this process before.
+// knows reports whether d's message has a history, which means that this process has retried or
+// returned it before.
 func (a *attempts) knows(d *Delivery) bool {
 	key := messageKey(d)
 	_, young := a.young[key]

@@ -29,7 +29,7 @@ type consumer struct {
 	fetcher  fetcher     // the current Receive
 	queue    scheduler   // what runs next
 	order    returnOrder // keys whose messages are being redelivered
-	breaker  breaker     // whether there is an outage
+	outage   outage      // whether there is an outage
 	throttle throttle    // pause and rate limit
 	attempts attempts    // failures per message
 	pool     workerPool
@@ -37,14 +37,16 @@ type consumer struct {
 	leases   leaseKeeper
 	settles  settleQueue
 	watchdog watchdog
+	stall    stallState
 }
 
 func newConsumer(ctx context.Context, r Receiver, h Handler, o ConsumeOptions) *consumer {
 	c := &consumer{r: r, handler: h, opts: o.withDefaults()}
 	c.life.init(ctx)
+	c.source.recycler, _ = r.(deliveryRecycler)
 	c.window = newWindow(c.opts, o.MaxInFlight <= 0 && o.Semantics == AtLeastOnce, time.Now())
 	c.queue = newScheduler(&c.tasks)
-	c.breaker = newBreaker(c.opts)
+	c.outage.opts = &c.opts
 	c.throttle = newThrottle(o.RateLimit)
 	c.timers = newTimers()
 	c.leases.wake, c.settles.wake = newSignal(), newSignal()

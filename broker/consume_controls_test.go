@@ -58,18 +58,18 @@ func TestHungHandlersAreReported(t *testing.T) {
 				r.publish(100, c.key)
 				release := make(chan struct{})
 				stop := r.consume(func(context.Context, *broker.Delivery) error { <-release; return nil }, broker.ConsumeOptions{})
-				if time.Sleep(50 * time.Second); broker.HealthOf(r.conn).Err != nil || len(r.hooked()) > 0 {
+				if time.Sleep(50 * time.Second); broker.HealthOf(r.conn).Stall != nil || len(r.hooked()) > 0 {
 					t.Errorf("reported too early: %v", r.hooked())
 				}
 				time.Sleep(20 * time.Second)
-				if err := broker.HealthOf(r.conn).Err; !errors.Is(err, broker.ErrStalled) || !strings.Contains(err.Error(), c.reason) {
-					t.Errorf("health: %v", err)
+				if h := broker.HealthOf(r.conn); !errors.Is(h.Stall, broker.ErrStalled) || !strings.Contains(h.Stall.Error(), c.reason) || h.Err != nil {
+					t.Errorf("health: %+v", h)
 				}
 				if r.reported(broker.ErrStalled) != 1 || len(r.hooked()) != c.hung+1 {
 					t.Errorf("hook: %v", r.hooked())
 				}
 				close(release)
-				if time.Sleep(time.Second); broker.HealthOf(r.conn).Err != nil {
+				if time.Sleep(time.Second); broker.HealthOf(r.conn).Stall != nil {
 					t.Errorf("after recovery: %+v", broker.HealthOf(r.conn))
 				}
 				must(t, stop())
@@ -341,6 +341,30 @@ func TestControlsLoseNothingAtMostOnce(t *testing.T) {
 		time.Sleep(time.Second)
 		if must(t, stop()); handled.total()+r.stats().Ready != 10 {
 			t.Errorf("%d handled, left %+v", handled.total(), r.stats())
+		}
+	})
+}
+
+// Without a wrapper, Consume reuses the memory of finished deliveries.
+func TestHandlerMayKeepItsDelivery(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		r := newRig(t, broker.Entity{})
+		r.publish(500)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		var kept []*broker.Delivery
+		must(t, broker.Consume(ctx, r.rcv.Receiver, func(_ context.Context, d *broker.Delivery) error {
+			time.Sleep(time.Millisecond)
+			kept = append(kept, d)
+			return nil
+		}, broker.ConsumeOptions{Workers: 1}))
+		for i, d := range kept {
+			if d.ID != sequenceID(i) {
+				t.Fatalf("delivery %d now has the ID %q", i, d.ID)
+			}
+		}
+		if len(kept) != 500 || r.stats() != (memory.Stats{}) {
+			t.Errorf("%d handled, left %+v", len(kept), r.stats())
 		}
 	})
 }

@@ -102,9 +102,9 @@ func (c *consumer) check(receiving bool) error {
 	if c.life.stopped {
 		return errors.Join(errs...)
 	}
-	if u, r := c.breaker.allows(); by[running] < c.opts.Workers && !c.throttle.paused && (c.throttle.interval == 0 || now.After(c.throttle.nextStart)) {
+	if r := !c.outage.active() || now.After(c.outage.nextProbe); by[running] < c.opts.Workers && !c.throttle.paused && (c.throttle.interval == 0 || now.After(c.throttle.nextStart)) {
 		s := &c.queue.isolation
-		if u && c.queue.fresh.len > 0 || r && c.queue.retries.len > 0 || u && s.waiting.Len() > 0 && s.running == 0 && now.After(s.notBefore) {
+		if c.queue.fresh.len > 0 || r && c.queue.retries.len > 0 || s.waiting.Len() > 0 && s.running == 0 && now.After(s.notBefore) {
 			bad("lost wake-up of a worker: %v", by)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 const (
 	confidencePerSuspect = 1   // added when a suspect has run without crashing the process
 	confidencePerCheck   = 16  // added when the watchdog finds a suspect running; two minutes give confidenceFull
-	confidencePerFailure = 256 // added when a suspect fails normally, which explains its high delivery count
+	confidencePerFailure = 256 // added when a suspect fails or is postponed, which explains its high delivery count
 
 	// confidenceStep is the confidence that is needed for each additional suspect to run
 	// concurrently.
@@ -42,9 +42,11 @@ func nearLimit(attempt, limit int) bool {
 	return limit > 0 && attempt >= max(2, min(limit/2+1, limit-2))
 }
 
-// suspicious reports whether delivery number attempt may be the result of repeated crashes.
+// suspicious reports whether delivery number attempt may be the result of repeated crashes. With
+// a limit below five, isolation would have to begin at the second delivery, which every restart
+// causes.
 func suspicious(attempt, limit int) bool {
-	return nearLimit(attempt, limit) || limit > 0 && attempt >= 4
+	return limit >= 5 && (attempt >= 4 || nearLimit(attempt, limit))
 }
 
 // isolation keeps a message that crashes the process from taking others to the dead-letter
@@ -64,8 +66,7 @@ func suspicious(attempt, limit int) bool {
 //
 // A suspect on one of its last two deliveries is called strict, because no later delivery can
 // repair a mistake. Strict suspects run one at a time until confidence is full. Nothing is
-// fetched while several of them are in flight, because a late arrival would miss its turn. If
-// the subscription promises no order, they are also reordered within their key.
+// fetched while several of them are in flight, because a late arrival would miss its turn.
 type isolation struct {
 	waiting     taskHeap
 	running     int // suspects that have started and are not settled or delayed yet
@@ -104,9 +105,8 @@ func (s *isolation) markSuspect(t *task, limits ReceiverLimits, gather time.Dura
 	if t.strict || first && s.confidence < confidenceStep {
 		s.notBefore = t.arrived.Add(gather)
 	}
-	t.overtakes = t.strict && limits.Unordered && t.key != ""
-	name := t.key // messages of one key get the same rank, unless they may be reordered
-	if name == "" || t.overtakes {
+	name := t.key // messages of one key get the same rank
+	if name == "" {
 		name = messageKey(&t.d)
 	}
 	t.suspect, t.rank = true, suspectRank(name, t.d.Attempt.Number, limit)
@@ -165,4 +165,22 @@ func (c *consumer) endIsolationLocked(t *task) {
 	}
 	s.confidence += confidencePerSuspect
 	c.pool.work.Signal()
+}
+
+// widenIsolationLocked keeps suspects from waiting too long for a slow or hung suspect. It
+// gradually lets more of them run at a time. It also schedules a suspect normally if its lease
+// can't be extended and is about to end.
+func (c *consumer) widenIsolationLocked(now time.Time) {
+	s := &c.queue.isolation
+	if s.isEmpty() {
+		return
+	}
+	if s.running > 0 {
+		s.confidence += confidencePerCheck
+	}
+	for _, t := range s.waiting.extract(func(t *task) bool { return t.lease.fixed && now.After(t.lease.extendAt) }) {
+		t.suspect = false
+		c.queue.makeReady(t)
+	}
+	c.wakeAllLocked()
 }

@@ -13,6 +13,7 @@ type lease struct {
 	margin    time.Duration
 	extendAt  time.Time
 	extending bool // an Extend is in progress
+	extended  bool // an Extend has been sent
 	fixed     bool // it can't be extended
 	lost      bool
 }
@@ -102,7 +103,7 @@ func (c *consumer) dueLeasesLocked(now time.Time) (due []*task, next time.Time) 
 	}
 	for t := range c.tasks.all() {
 		if l := &t.lease; t.needsLease() && !l.fixed && l.extendAt.Sub(now) <= l.margin/4 {
-			l.extending = true
+			l.extending, l.extended = true, true
 			due = append(due, t)
 		}
 	}

@@ -53,18 +53,21 @@ type ConsumeOptions struct {
 	//
 	// Each Consume counts the failures that it has seen itself, for the last ten thousand
 	// failing messages. These don't count: deliveries that no handler saw, postponements,
-	// retries during an outage, and the failure of a whole batch in [BatchHandler].
+	// retries during an outage, and the failure of a whole batch in [BatchHandler]. With a
+	// value of 1, every failure counts, so a failed handler is never repeated.
 	//
 	// Other consumers and a restarted one count from zero. As a backstop, a failed message is
-	// also dead-lettered if the broker's exact delivery count is ten above MaxAttempts. Set
-	// Entity.MaxDeliveries too, because only that stops a message that crashes the process.
+	// also dead-lettered if the broker's exact delivery count is ten above MaxAttempts, unless
+	// this Consume has postponed it. Set Entity.MaxDeliveries too, because only that stops a
+	// message that crashes the process.
 	MaxAttempts int
-	// Backoff sets the delay before a failed message is retried. Up to 30 s, it also sets the
-	// pause between the probes of an outage and after a failed Receive.
+	// Backoff sets the delay before a failed message is retried. The delay grows with the
+	// message's failures or its delivery count, whichever is higher. Up to 30 s, Backoff also sets
+	// the pause between the retries of an outage and after a failed Receive.
 	Backoff Backoff
 	// MaxOutage is how long Consume protects messages from being dead-lettered while every
-	// handler fails. After that it assumes that the messages are bad, and handles them at
-	// full speed.
+	// handler fails or postpones. After that it assumes that the messages are bad. It then
+	// retries them without pacing, and nacks those that it has no room for.
 	//
 	// Zero means 30 times Backoff.Max, and at most 15 minutes. A negative value turns the
 	// protection off.

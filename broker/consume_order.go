@@ -222,18 +222,19 @@ func (c *consumer) nackKeyLocked(t *task, delay time.Duration) {
 
 // returnKeyLocked nacks t and the later tasks of its key without a delay.
 func (c *consumer) returnKeyLocked(t *task) {
-	c.returnInOrderLocked(append([]*task{t}, c.queue.removeKey(t)...))
+	c.returnInOrderLocked(append([]*task{t}, c.queue.removeKey(t)...), 0)
 }
 
-// returnInOrderLocked nacks tasks without a delay, so that they keep their places at the
-// broker, and blocks their key until they are redelivered. The tasks must have the same key,
-// and must not be in the scheduler.
-func (c *consumer) returnInOrderLocked(tasks []*task) {
+// returnInOrderLocked nacks tasks, and blocks their key until they are redelivered. Without a
+// delay they keep their places at the broker. With one, each gets a slightly longer delay than
+// the one before. The tasks must have the same key, and must not be in the scheduler.
+func (c *consumer) returnInOrderLocked(tasks []*task, delay time.Duration) {
+	step := min(delay, time.Millisecond)
 	if key := tasks[0].key; key != "" {
-		previous := c.order.block(tasks, 0)
+		previous := c.order.block(tasks, delay+time.Duration(len(tasks)-1)*step)
 		c.order.mergePrevious(key, previous)
 	}
-	for _, t := range tasks {
-		c.finishLocked(t, Nack, 0)
+	for i, t := range tasks {
+		c.finishLocked(t, Nack, delay+time.Duration(i)*step)
 	}
 }

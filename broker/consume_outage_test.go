@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -22,32 +23,41 @@ func manyKeys(n int) (keys []string) {
 	return keys
 }
 
+// The backlog is several times as large as the room for parked messages.
 func TestOutageDeadLettersNothing(t *testing.T) {
+	const backlog = 300
 	for name, c := range map[string]struct {
 		result error
 		keys   []string
-		calls  int // during the outage, at most
 	}{
-		"errors":             {result: errDown, calls: 500},
-		"errors, ten keys":   {result: errDown, keys: manyKeys(10), calls: 100},
-		"errors, many keys":  {result: errDown, keys: manyKeys(1000), calls: 500},
-		"postponed for 1 s":  {result: broker.Postpone(errDown, time.Second), calls: 6000},
-		"postponed for 20 s": {result: broker.Postpone(errDown, 20*time.Second), calls: 6000},
+		"errors":               {result: errDown},
+		"errors, ten keys":     {result: errDown, keys: manyKeys(10)},
+		"errors, many keys":    {result: errDown, keys: manyKeys(100)},
+		"postponed for 1 s":    {result: broker.Postpone(errDown, time.Second)},
+		"postponed for 20 s":   {result: broker.Postpone(errDown, 20*time.Second)},
+		"postponed, many keys": {result: broker.Postpone(errDown, 20*time.Second), keys: manyKeys(100)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
 				r := newRig(t, broker.Entity{MaxDeliveries: 10, DeadLetter: "dead"})
-				r.publish(3000, c.keys...)
+				r.publish(backlog, c.keys...)
 				var failed, handled calls
+				var order keyOrder
 				end := time.Now().Add(10 * time.Minute)
 				stop := r.consume(func(_ context.Context, d *broker.Delivery) error {
 					if time.Sleep(time.Millisecond); time.Now().Before(end) {
 						failed.add(d)
 						return c.result
 					}
+					order.check(t, d)
 					return handled.add(d)
-				}, broker.ConsumeOptions{MaxAttempts: 5})
-				time.Sleep(9 * time.Minute)
+				}, broker.ConsumeOptions{MaxAttempts: 5, MaxInFlight: 64})
+				time.Sleep(4 * time.Minute)
+				before := failed.total()
+				time.Sleep(5 * time.Minute)
+				if n := failed.total() - before; n > 60 {
+					t.Errorf("%d handler calls in five minutes of the outage", n)
+				}
 				h := broker.HealthOf(r.conn)
 				if !errors.Is(h.Stall, broker.ErrStalled) || !strings.Contains(h.Stall.Error(), errDown.Error()) || r.reported(broker.ErrStalled) == 0 {
 					t.Errorf("the outage is not reported: %+v", h)
@@ -55,16 +65,46 @@ func TestOutageDeadLettersNothing(t *testing.T) {
 				if h.Err != nil {
 					t.Errorf("handler errors made the connection unready: %v", h.Err)
 				}
-				if n := r.stats().InFlight; c.result == errDown && n > 500 {
-					t.Errorf("%d messages were fetched during the outage", n)
-				}
 				time.Sleep(2 * time.Minute)
 				if h := broker.HealthOf(r.conn); h.Err != nil || h.Stall != nil {
 					t.Errorf("after the outage: %+v", h)
 				}
 				must(t, stop())
-				if handled.distinct() != 3000 || failed.total() > c.calls {
-					t.Errorf("%d handled, after %d calls during the outage", handled.distinct(), failed.total())
+				if handled.distinct() != backlog {
+					t.Errorf("%d of %d handled", handled.distinct(), backlog)
+				}
+			})
+		})
+	}
+}
+
+// keyOrder checks that the IDs of each key ascend.
+type keyOrder struct{ last sync.Map }
+
+func (o *keyOrder) check(t *testing.T, d *broker.Delivery) {
+	if last, known := o.last.Swap(d.Key, d.ID); known && d.Key != "" && last.(string) > d.ID {
+		t.Errorf("%s was handled after %s", d.ID, last)
+	}
+}
+
+func TestPostponingOutlastsAnOutageOfHours(t *testing.T) {
+	for name, keys := range map[string][]string{"no keys": nil, "one key": {"k"}, "many keys": manyKeys(100)} {
+		t.Run(name, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				r := newRig(t, broker.Entity{MaxDeliveries: 10, DeadLetter: "dead", Lease: 10 * time.Minute})
+				r.publish(100, keys...)
+				var handled calls
+				end := time.Now().Add(2 * time.Hour)
+				stop := r.consume(func(_ context.Context, d *broker.Delivery) error {
+					if time.Now().Before(end) {
+						return broker.Postpone(errDown, 5*time.Second)
+					}
+					return handled.add(d)
+				}, broker.ConsumeOptions{MaxInFlight: 16, MaxOutage: 24 * time.Hour})
+				time.Sleep(2*time.Hour + 2*time.Minute)
+				must(t, stop())
+				if handled.distinct() != 100 {
+					t.Errorf("%d of 100 handled", handled.distinct())
 				}
 			})
 		})
@@ -120,11 +160,12 @@ func TestWaitingMessagesDoNotBlockLaterOnes(t *testing.T) {
 		options broker.ConsumeOptions
 		within  time.Duration
 	}{
-		"postponed":              {waiting: 2000, result: broker.Postpone(nil, 2*time.Second), within: 2 * time.Second},
-		"postponed, beyond room": {waiting: 5000, result: broker.Postpone(nil, 2*time.Second), within: 2 * time.Second},
-		"postponed, MaxInFlight": {waiting: 200, result: broker.Postpone(nil, 2*time.Second), options: broker.ConsumeOptions{MaxInFlight: 64}, within: time.Minute},
-		"failing, MaxInFlight":   {waiting: 100, result: errDown, options: broker.ConsumeOptions{MaxInFlight: 64}, within: 5 * time.Minute},
-		"one failing key":        {waiting: 2000, key: "k", result: errDown, within: 2 * time.Second},
+		"postponed":                    {waiting: 2000, result: broker.Postpone(nil, 2*time.Second), within: 2 * time.Second},
+		"postponed, beyond room":       {waiting: 5000, result: broker.Postpone(nil, 2*time.Second), within: 2 * time.Second},
+		"postponed, MaxInFlight":       {waiting: 200, result: broker.Postpone(nil, 2*time.Second), options: broker.ConsumeOptions{MaxInFlight: 64}, within: time.Second},
+		"failing, MaxInFlight":         {waiting: 100, result: errDown, options: broker.ConsumeOptions{MaxInFlight: 64}, within: time.Second},
+		"one failing key":              {waiting: 2000, key: "k", result: errDown, within: 2 * time.Second},
+		"one failing key, beyond room": {waiting: 100, key: "k", result: errDown, options: broker.ConsumeOptions{MaxInFlight: 64}, within: 12 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
@@ -205,8 +246,7 @@ func TestRecommendedSettingsOutlastAnOutage(t *testing.T) {
 						return errDown
 					}
 					return handled.add(d)
-				}, broker.ConsumeOptions{HandlerTimeout: 30 * time.Second, MaxAttempts: 10,
-					Backoff: broker.Backoff{Min: 2 * time.Second, Max: 5 * time.Minute, NoJitter: true}})
+				}, recommended)
 				time.Sleep(15 * time.Minute)
 				must(t, stop())
 				if handled.total() != backlog {

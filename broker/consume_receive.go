@@ -3,6 +3,8 @@ package broker
 import (
 	"context"
 	"errors"
+	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,7 +22,12 @@ type source struct {
 	attached  atomic.Bool
 	driver    link.Receiver // nil if the receiver is not built on package driver
 	stopWatch func()
+	// recycler is set if the receiver is that of package driver, without a wrapper. Only then
+	// is it known that nothing keeps the deliveries that pass through Receive and Settle.
+	recycler deliveryRecycler
 }
+
+type deliveryRecycler interface{ RecycleDeliveries([]Delivery) }
 
 // name returns a space and the subscription's description, or "" if that is unknown.
 func (s *source) name() string {
@@ -30,9 +37,9 @@ func (s *source) name() string {
 	return " " + s.driver.Describe()
 }
 
-func (s *source) setStall(err error, unready bool) {
+func (s *source) setStall(err error) {
 	if s.attached.Load() && s.driver != nil {
-		s.driver.SetStall(err, unready)
+		s.driver.SetStall(err, false)
 	}
 }
 
@@ -43,6 +50,7 @@ func (c *consumer) attach() int {
 		provides(c.r, &c.source.driver)
 		c.source.attached.Store(true)
 		c.source.stopWatch = WatchErrors(c.r, c.report)
+		c.warnOfSlowSetup()
 	})
 	limits := limitsOf(c.r)
 	c.mu.Lock()
@@ -51,11 +59,25 @@ func (c *consumer) attach() int {
 	return max(c.capacityLocked(), 1)
 }
 
+// warnOfSlowSetup logs set-ups that work, but far more slowly than the caller probably expects.
+// They are not errors, so ErrorHook doesn't receive them.
+func (c *consumer) warnOfSlowSetup() {
+	if c.opts.Workers > 1 && limitsOf(c.r).OneAtATime {
+		slog.Warn(fmt.Sprintf("consume%s: only one of %d workers can be busy, because the subscription delivers one message at a time. "+
+			"To handle keys in parallel, set Entity.Partitions on NATS, or ordered-window in a RabbitMQ URL. Otherwise set Workers to 1.", c.source.name(), c.opts.Workers))
+	}
+	var hidden Streamer
+	if _, decided := c.r.(streamerSource); !decided && c.opts.Semantics == AtLeastOnce && provides(c.r, &hidden) {
+		slog.Warn(fmt.Sprintf("consume%s: the wrapper %T turns streaming off, which can make receiving many times slower. "+
+			"Give it a Streamer method; see broker.StreamerOf.", c.source.name(), c.r))
+	}
+}
+
 func (c *consumer) detach() {
 	c.source.once.Do(func() {}) // a wrapper may still be receiving in the background
 	if c.source.attached.Load() {
 		c.source.stopWatch()
-		c.source.setStall(nil, false)
+		c.source.setStall(nil)
 	}
 }
 
@@ -105,6 +127,9 @@ func (c *consumer) receive() error {
 		if len(ds) > 0 {
 			failures = 0
 			c.accept(ds, req.call)
+			if c.source.recycler != nil {
+				c.source.recycler.RecycleDeliveries(ds)
+			}
 		}
 		switch {
 		case ctx.Err() != nil:
@@ -192,9 +217,6 @@ func (c *consumer) capacityLocked() int {
 	}
 	waiting := c.queue.unstarted()
 	free := c.window.capacity(&c.tasks, waiting)
-	if c.breaker.isOpen() {
-		free = min(free, c.breaker.newProbes-waiting, c.breaker.fetches)
-	}
 	if c.limits.FixedLease && c.opts.Semantics == AtLeastOnce {
 		free = min(free, c.window.capacityWithinLease(&c.tasks, waiting, c.limits.Lease))
 	}
@@ -276,19 +298,7 @@ func (c *consumer) accept(ds []Delivery, call uint64) (admitted int) {
 			admitted++
 		}
 	}
-	c.breaker.fetches -= len(tasks)
 	c.order.expire(call)
 	c.startWatchdogLocked(now)
 	return admitted
-}
-
-func newTask(d *Delivery, unordered bool, now time.Time) *task {
-	t := &task{d: *d, firstCopy: *d, size: len(d.Body), arrived: now}
-	if !unordered {
-		t.key = d.Key
-	}
-	for _, h := range d.Headers {
-		t.size += len(h.Key) + len(h.Value)
-	}
-	return t
 }

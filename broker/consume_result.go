@@ -11,12 +11,15 @@ func (c *consumer) applyResultLocked(call handlerCall, err error) error {
 	t := call.task
 	attempt, outcome := max(t.d.Attempt.Number, 1), ""
 	if err == nil {
-		c.recordSuccessLocked()
+		c.stall.progressed = true
+		if c.outage.recordSuccess(call.afterOutageBegan) {
+			c.pool.work.Broadcast()
+		}
 	}
 	switch {
 	case c.opts.Semantics == AtMostOnce:
 		outcome = "not retried"
-		c.watchdog.progressed = true
+		c.stall.progressed = true
 		c.continueKeyLocked(t)
 		c.releaseLocked(t)
 	case t.lease.lost:
@@ -24,24 +27,26 @@ func (c *consumer) applyResultLocked(call handlerCall, err error) error {
 		c.blockKeyLocked(t, 0)
 		c.releaseLocked(t)
 	case err == nil:
-		c.attempts.forget(&t.d)
+		c.forgetLocked(t)
 		c.continueKeyLocked(t)
 		c.finishLocked(t, Ack, 0)
 	case c.life.handling.Err() != nil: // cancelled by DrainTimeout, which is not the message's fault
 		outcome = "nacked at shutdown"
 		c.returnKeyLocked(t)
 	case IsPoison(err):
-		if call.probe && !call.retry {
-			c.breaker.newProbes++ // refund the probe, because a poison message is no evidence about an outage
-			c.breaker.fetches++
-		}
 		outcome = c.deadLetterLocked(t, err)
-	case isA[*postponed](err):
-		c.watchdog.lastError = err
-		outcome = c.postponeLocked(call, err)
 	default:
-		c.watchdog.lastError = err
-		attempt, outcome = c.failLocked(call, err)
+		now := time.Now()
+		c.stall.lastError = err
+		c.outage.recordSetback(now)
+		if t.isolated {
+			c.queue.isolation.confidence += confidencePerFailure
+		}
+		if delay, ok := Postponed(err); ok {
+			outcome = c.postponeLocked(t, delay, now)
+		} else {
+			attempt, outcome = c.failLocked(call, err, now)
+		}
 	}
 	if err == nil {
 		return nil
@@ -49,94 +54,86 @@ func (c *consumer) applyResultLocked(call handlerCall, err error) error {
 	return fmt.Errorf("attempt %d, %s: %w", attempt, outcome, err)
 }
 
-func (c *consumer) recordSuccessLocked() {
-	c.watchdog.progressed = true
-	if c.breaker.recordSuccess() {
-		c.wakeAllLocked()
+// forgetLocked drops what is known about the failures of t's message, which is finished.
+func (c *consumer) forgetLocked(t *task) {
+	c.attempts.forget(&t.d)
+	if pin := &c.stall.pin; pin.key != "" && pin.key == messageKey(&t.d) {
+		*pin = pinnedOffset{}
 	}
-}
-
-// breakerOpenedLocked interrupts a streaming Receive, so that fewer deliveries are requested,
-// and schedules the next round of probes.
-func (c *consumer) breakerOpenedLocked() {
-	c.fetcher.interrupt()
-	c.timers.wakeBy(c.breaker.nextRound)
 }
 
 func (c *consumer) deadLetterLocked(t *task, err error) (outcome string) {
 	t.reason = reasonOf(err)
-	c.watchdog.progressed = true
+	c.stall.progressed = true
 	c.continueKeyLocked(t)
 	c.finishLocked(t, DeadLetter, 0)
 	return "dead-lettering"
 }
 
 // postponeLocked schedules another handler call for a task whose handler returned [Postpone].
-// It prefers to keep the task in flight, because a nack raises the message's delivery count.
-func (c *consumer) postponeLocked(call handlerCall, err error) (outcome string) {
-	t := call.task
-	delay, _ := Postponed(err)
+// It prefers to park the task, because a nack raises the message's delivery count.
+func (c *consumer) postponeLocked(t *task, delay time.Duration, now time.Time) (outcome string) {
 	if delay <= 0 {
 		delay = c.opts.Backoff.Min
 	}
-	full := c.window.parkingFull(&c.tasks)
-	if !call.retry && delay <= c.opts.Backoff.Max && c.breaker.recordPostponement(time.Now(), c.tasks.parked, full, c.attempts.knows(&t.d)) {
-		c.breakerOpenedLocked()
+	spare := c.canSpareDeliveryLocked(t)
+	park := delay <= c.opts.Backoff.Max || !spare
+	if c.overflowsLocked(t, now) {
+		// The delay grows with each delivery, so that redeliveries don't crowd out other
+		// messages. The last deliveries are spent as slowly as possible.
+		least := c.opts.Backoff.Max
+		if spare {
+			least = c.opts.Backoff.pause(t.d.Attempt.Number, c.opts.Rand)
+		}
+		delay, park = max(delay, least), false
 	}
-	preferNack := delay > c.opts.Backoff.Max && c.canSpareDeliveryLocked(t) || c.overflowsLocked(t)
-	if parked := c.retryLocked(t, delay, !preferNack); !parked {
-		c.attempts.update(&t.d, history{postponements: 1})
+	change := history{postponed: true}
+	if !c.retryLocked(t, delay, park) {
+		change.excused = 1
 	}
+	c.attempts.update(&t.d, change)
 	return fmt.Sprint("postponed for ", delay)
 }
 
-// overflowsLocked reports whether t should be nacked because too many deliveries are already
-// waiting in this process for a retry.
-func (c *consumer) overflowsLocked(t *task) bool {
-	return t.key == "" && !t.parked && c.window.parkingFull(&c.tasks) && c.canSpareDeliveryLocked(t)
-}
-
-// canSpareDeliveryLocked reports whether t can be nacked without taking its message near the
-// delivery limit.
-func (c *consumer) canSpareDeliveryLocked(t *task) bool {
-	return !nearLimit(max(t.d.Attempt.Number, 1)+1, c.limits.MaxDeliveries)
-}
-
 // failLocked retries or dead-letters a task whose handler failed.
-func (c *consumer) failLocked(call handlerCall, err error) (attempt int, outcome string) {
+func (c *consumer) failLocked(call handlerCall, err error, now time.Time) (attempt int, outcome string) {
 	t := call.task
-	if t.isolated {
-		c.queue.isolation.confidence += confidencePerFailure
-	}
 	first := !call.retry && !c.attempts.knows(&t.d)
-	if c.breaker.recordFailure(time.Now(), first) {
-		c.breakerOpenedLocked()
+	if c.outage.recordFailure(first) {
+		c.beginOutageLocked(now)
 	}
-	// A failed probe belongs to the outage even if the breaker closed while the probe was
-	// running.
-	outage := c.breaker.isOpen() || call.probe && !c.breaker.gaveUp
-	sharedBatch := call.failedBatch > 1
+	// A failure is not blamed on the message if its whole batch failed, or in an outage, even if
+	// that ended while the handler ran. With MaxAttempts 1 the handler must never be repeated.
+	mayRepeat := c.opts.MaxAttempts != 1
+	sharedBatch := mayRepeat && call.failedBatch > 1
+	inOutage := mayRepeat && (c.outage.active() || call.inOutage && !c.outage.expired)
 	var change history
 	switch {
 	case sharedBatch:
 		t.batchLimit = max(call.failedBatch/batchShrink, 1)
-	case first || !outage: // the first failure counts even in an outage, so bad messages get no extra attempt
+	case first || !inOutage: // the first failure counts even in an outage, so bad messages get no extra attempt
 		change.failures = 1
 	}
 	h := c.attempts.update(&t.d, change)
 	attempt = max(h.failures, 1)
-	if !outage && !sharedBatch {
+	if !inOutage && !sharedBatch {
 		if n := c.exhaustedAfterLocked(t, h); n > 0 {
 			return n, c.deadLetterLocked(t, fmt.Errorf("after %s: %w", amount(n, "attempt"), err))
 		}
 	}
-	delay, park := c.opts.Backoff.pause(attempt, c.opts.Rand), t.key != "" || outage || sharedBatch
-	if outage && !sharedBatch && c.overflowsLocked(t) {
-		delay, park = c.opts.Backoff.Max, false // long enough for probes to reach later messages
+	// Only the broker's count includes the failures on other replicas and before a restart.
+	delay := c.opts.Backoff.pause(max(attempt, t.d.Attempt.Number-h.excused), c.opts.Rand)
+	park := t.key != "" || inOutage || sharedBatch
+	if park && !sharedBatch && c.overflowsLocked(t, now) {
+		delay, park = c.opts.Backoff.Max, false
+		c.attempts.update(&t.d, history{excused: 1})
 	}
 	c.retryLocked(t, delay, park)
-	c.watchdog.expectRetry(delay)
-	if outage {
+	c.stall.expectRetry(delay)
+	if c.opts.MaxAttempts <= 0 && c.limits.MaxDeliveries == 0 {
+		c.pinOffsetLocked(t, delay, "keeps failing; set MaxAttempts and Entity.DeadLetter")
+	}
+	if inOutage {
 		return attempt, "will be retried, not dead-lettered, because all handlers are failing, which suggests an outage"
 	}
 	return attempt, fmt.Sprint("retrying in ", delay.Round(time.Millisecond))
@@ -144,11 +141,13 @@ func (c *consumer) failLocked(call handlerCall, err error) (attempt int, outcome
 
 // exhaustedAfterLocked returns the number of attempts if t must be dead-lettered, or zero.
 func (c *consumer) exhaustedAfterLocked(t *task, h history) int {
-	maxAttempts, deliveries := c.opts.MaxAttempts, t.d.Attempt.Number-h.postponements
+	maxAttempts, deliveries := c.opts.MaxAttempts, t.d.Attempt.Number-h.excused
 	switch {
 	case maxAttempts > 0 && h.failures >= maxAttempts:
 		return h.failures
-	case maxAttempts > 0 && t.d.Attempt.Trust == Exact && deliveries-backstopMargin >= maxAttempts:
+	// Other processes have probably postponed a postponed message too, so its delivery count is
+	// no evidence of failures.
+	case maxAttempts > 0 && t.d.Attempt.Trust == Exact && !h.postponed && deliveries-backstopMargin >= maxAttempts:
 		return deliveries
 	// The broker doesn't see the retries of a keyed message, so its limit is applied here,
 	// unless the broker would drop the message.

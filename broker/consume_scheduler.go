@@ -26,38 +26,8 @@ func newScheduler(tasks *inFlight) scheduler {
 // unstarted returns the number of ready tasks, without retries.
 func (s *scheduler) unstarted() int { return s.fresh.len + s.isolation.waiting.Len() }
 
-// add puts t in the chain of its key. It reports whether a task has become ready.
-func (s *scheduler) add(t *task) (anyReady bool) {
-	if !t.overtakes || t.state != received {
-		return s.addLast(t)
-	}
-	chain := s.removeUnstarted(t.key)
-	i := slices.IndexFunc(chain, func(other *task) bool { return !other.overtakes || other.rank > t.rank })
-	if i < 0 {
-		i = len(chain)
-	}
-	for _, t := range slices.Insert(chain, i, t) {
-		anyReady = s.addLast(t) || anyReady
-	}
-	return anyReady
-}
-
-// removeUnstarted removes and returns the tasks of key that no handler has been called for.
-func (s *scheduler) removeUnstarted(key string) []*task {
-	for first := range s.tasks.all() {
-		switch {
-		case first.key != key || first.state < ready || first.state > delayed:
-		case first.started:
-			return s.cutAfter(first)
-		default:
-			return append(s.extract(func(t *task) bool { return t == first }), s.removeKey(first)...)
-		}
-	}
-	return nil
-}
-
-// addLast appends t to the chain of its key. It reports whether t is ready.
-func (s *scheduler) addLast(t *task) bool {
+// add appends t to the chain of its key. It reports whether t is ready.
+func (s *scheduler) add(t *task) bool {
 	if t.key != "" {
 		last := s.lastOfKey[t.key]
 		s.lastOfKey[t.key] = t
@@ -84,24 +54,20 @@ func (s *scheduler) makeReady(t *task) {
 	}
 }
 
-// pop removes and returns the next task to run, or nil. It considers tasks that have never run
-// only if unstarted is true, and retries only if retries is true.
-func (s *scheduler) pop(unstarted, retries bool) *task {
-	if unstarted && s.isolation.waiting.Len() > 0 {
+// pop removes and returns the next task to run, or nil. It considers retries only if retries
+// is true.
+func (s *scheduler) pop(retries bool) *task {
+	if s.isolation.waiting.Len() > 0 {
 		if t := s.isolation.pop(time.Now()); t != nil {
 			return t
 		}
 	}
-	unstarted, retries = unstarted && s.fresh.len > 0, retries && s.retries.len > 0
-	switch {
-	case retries && (s.retryNext || !unstarted):
+	if retries && s.retries.len > 0 && (s.retryNext || s.fresh.len == 0) {
 		s.retryNext = false
 		return s.retries.pop()
-	case unstarted:
-		s.retryNext = true
-		return s.fresh.pop()
 	}
-	return nil
+	s.retryNext = true
+	return s.fresh.pop()
 }
 
 // extract removes the ready tasks that match from the queues, and returns them. Each remains

@@ -44,7 +44,21 @@ type settler struct {
 	deferred []*task      // finished, but not to be settled yet
 	batch    []*task      // being settled
 	calls    []Settlement // the batch, followed by Pending settles to check
-	pending  []Settlement // Pending settles; they keep only the ID, position and handle, because bodies may be large
+	pending  []pendingSettle
+	checked  []Delivery // the deliveries of the Pending settles in calls
+}
+
+// pendingSettle is a settle with the outcome Pending. It omits the message, whose body may be
+// large.
+type pendingSettle struct {
+	id       string
+	position Position
+	handle   Handle
+	action   Action
+}
+
+func pendingSettleOf(d *Delivery, action Action) pendingSettle {
+	return pendingSettle{id: d.ID, position: d.Position, handle: d.Handle, action: action}
 }
 
 func (s *settler) run() {
@@ -106,6 +120,11 @@ func (s *settler) settleBatch() {
 	}
 	for i, t := range s.batch {
 		s.applyOutcomeLocked(t, &s.calls[i].Outcome)
+		// An adapter may still read the delivery after a request that it gave up on.
+		if s.source.recycler != nil && t.action == Ack && s.calls[i].Outcome.Err == nil && t.tries == 0 && !t.lease.extended {
+			*t = task{}
+			spareTasks.Put(t)
+		}
 	}
 	s.unlockAndReport()
 	clear(s.batch)
@@ -116,14 +135,20 @@ func (s *settler) settleBatch() {
 // sendWithPending sends the calls together with the n oldest Pending settles.
 func (s *settler) sendWithPending(n int) {
 	first := len(s.calls)
-	s.calls = append(s.calls, s.pending[:n]...)
+	if s.source.recycler == nil || n > len(s.checked) {
+		s.checked = make([]Delivery, n)
+	}
+	for i, p := range s.pending[:n] {
+		s.checked[i] = Delivery{Message: Message{ID: p.id}, Position: p.position, Handle: p.handle}
+		s.calls = append(s.calls, Settlement{Delivery: &s.checked[i], Action: p.action})
+	}
 	clear(s.pending[:n])
 	s.pending = s.pending[n:]
 	s.settleWithin(s.opts.SettleTimeout, s.calls)
 	for _, call := range s.calls[first:] {
 		switch o := call.Outcome; {
 		case o.Err == nil && o.State == Pending, errors.Is(o.Err, ErrUnknownOutcome) && !errors.Is(o.Err, ErrLeaseLost):
-			s.pending = append(s.pending, Settlement{Delivery: call.Delivery, Action: call.Action})
+			s.pending = append(s.pending, pendingSettleOf(call.Delivery, call.Action))
 		case o.Err != nil:
 			s.report(fmt.Errorf("a pending settle was not committed: %w", o.Err))
 		}
@@ -139,7 +164,7 @@ func (s *settler) applyOutcomeLocked(t *task, o *Outcome) {
 			s.keepPending(t)
 		}
 		if t.action == DeadLetter { // a message that is redriven later starts with no failures
-			s.attempts.forget(&t.d)
+			s.forgetLocked(t)
 		}
 	case s.opts.Unordered && t.d.Key != "" && errors.Is(err, ErrConflict):
 		// ErrConflict can also mean that the handler settled the message itself. The two cases
@@ -160,6 +185,7 @@ func (s *settler) applyOutcomeLocked(t *task, o *Outcome) {
 		return
 	case t.action == DeadLetter:
 		s.reportLocked(fmt.Errorf("message %q is nacked, because it can't be dead-lettered: %w", t.d.ID, err))
+		s.pinOffsetLocked(t, s.opts.Backoff.Max, "can't be dead-lettered; check Entity.DeadLetter")
 		t.reason, t.tries = "", 0
 		s.finishLocked(t, Nack, s.opts.Backoff.Max)
 		return
@@ -186,12 +212,10 @@ func (s *settler) delayNackLocked(t *task) {
 
 func (s *settler) keepPending(t *task) {
 	if len(s.pending) >= pendingKept*s.opts.MaxInFlight {
-		s.pending[0] = Settlement{}
+		s.pending[0] = pendingSettle{}
 		s.pending = s.pending[1:]
 	}
-	d := &Delivery{Handle: t.d.Handle, Position: t.d.Position}
-	d.ID = t.d.ID
-	s.pending = append(s.pending, Settlement{Delivery: d, Action: t.action})
+	s.pending = append(s.pending, pendingSettleOf(&t.d, t.action))
 }
 
 // checkAllPending repeats the Pending settles at shutdown, to find out whether they were
@@ -206,7 +230,7 @@ func (s *settler) checkAllPending() {
 	}
 	if n := len(s.pending); n > 0 {
 		s.report(Errorf(ErrUnknownOutcome, nil, "shutting down with %s not committed, from %q on, because earlier messages are unsettled; "+
-			"the messages may be redelivered", amount(n, "settle"), s.pending[0].Delivery.ID))
+			"the messages may be redelivered", amount(n, "settle"), s.pending[0].id))
 	}
 }
 

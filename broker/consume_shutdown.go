@@ -69,7 +69,7 @@ func (c *consumer) drain() {
 }
 
 func (c *consumer) nackUnstartedLocked() {
-	c.life.halted = c.throttle.paused || c.breaker.isOpen()
+	c.life.halted = c.throttle.paused || c.outage.active()
 	nack := map[*task]bool{}
 	first := slices.Concat(c.timers.delays.extract(func(*task) bool { return true }), c.queue.extract(func(*task) bool { return true }))
 	for _, t := range first {
@@ -179,7 +179,6 @@ func (c *consumer) shutDown(canReceive bool) (err error) {
 		l.stopHandling(errDrained)
 		c.mu.Lock()
 		c.throttle.interval = 0 // workers must dispose of the remaining tasks at once
-		c.breaker.reset()
 		c.pool.work.Broadcast()
 		c.mu.Unlock()
 		c.await(time.Now().Add(c.opts.SettleTimeout), isEmpty)

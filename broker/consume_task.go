@@ -3,6 +3,7 @@ package broker
 import (
 	"container/heap"
 	"iter"
+	"sync"
 	"time"
 )
 
@@ -12,7 +13,6 @@ import (
 //	received     ready        no earlier message of its key is unfinished
 //	received     behindKey    otherwise
 //	behindKey    ready        the previous message of its key has finished
-//	ready        behindKey    a suspect of its key must run first
 //	ready        running      a worker starts the handler
 //	running      delayed      the handler failed or postponed, and the retry is in this process
 //	running      finished     the message is to be acked, nacked or dead-lettered
@@ -45,11 +45,12 @@ const (
 // long doesn't keep the bodies of finished tasks in memory.
 type task struct {
 	d         Delivery // as received; no handler sees it
-	firstCopy Delivery // for the first handler call
 	key       string   // empty if the message is unordered
 	size      int      // bytes of the body and headers
 	arrived   time.Time
 	state     taskState
+
+	firstParked time.Time // zero if it has never been parked
 
 	older, newer *task   // links of inFlight
 	nextReady    *task   // link of a taskQueue
@@ -61,7 +62,6 @@ type task struct {
 	parked     bool   // it waits for a retry or a delayed nack; see inFlight.parked
 	suspect    bool   // its message may have crashed the process; see isolation
 	strict     bool   // a suspect on one of its last two deliveries
-	overtakes  bool   // a suspect that is sorted into its key's chain by rank, not by arrival
 	isolated   bool   // counted in isolation.running
 	rank       uint64 // order among suspects
 	batchLimit int    // the largest batch that it may join; zero means any
@@ -76,6 +76,21 @@ type task struct {
 	reason string        // of a dead letter
 	due    time.Time     // when the delay ends, or the settle is repeated
 	tries  int           // settles without a usable response
+}
+
+// spareTasks holds zeroed tasks. A task is by far the largest allocation for a delivery.
+var spareTasks = sync.Pool{New: func() any { return new(task) }}
+
+func newTask(d *Delivery, unordered bool, now time.Time) *task {
+	t := spareTasks.Get().(*task)
+	t.d, t.size, t.arrived = *d, len(d.Body), now
+	if !unordered {
+		t.key = d.Key
+	}
+	for _, h := range d.Headers {
+		t.size += len(h.Key) + len(h.Value)
+	}
+	return t
 }
 
 // inFlight is the list of the tasks in flight, in the order of arrival. It also keeps their
@@ -139,6 +154,9 @@ func (f *inFlight) setParked(t *task, parked bool) {
 	sign := -1
 	if t.parked = parked; parked {
 		sign = 1
+		if t.firstParked.IsZero() {
+			t.firstParked = time.Now()
+		}
 	}
 	f.parked += sign
 	f.parkedBytes += sign * t.size

@@ -73,8 +73,10 @@ func (c *consumer) setPaused(paused bool) {
 		return
 	}
 	now := time.Now()
-	c.watchdog.lastProgress, c.watchdog.resumed = now, now
-	c.breaker.resume(now)
+	c.stall.lastProgress, c.watchdog.resumed = now, now
+	if c.outage.active() { // no probes ran during the pause
+		c.outage.began, c.outage.nextProbe, c.outage.probes = now, now, 0
+	}
 	c.timers.wake.send()
 	c.wakeAllLocked()
 }

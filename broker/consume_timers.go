@@ -66,10 +66,8 @@ func (c *consumer) runTimersLocked(now time.Time) (next time.Time) {
 	if c.throttle.paused {
 		return next
 	}
-	if c.breaker.advance(now, c.tasks.len == 0) {
-		c.wakeAllLocked()
-	}
-	return earlier(next, c.breaker.nextRound)
+	c.expireOutageLocked(now)
+	return earlier(next, c.outage.deadline())
 }
 
 // delayLocked keeps t and the later tasks of its key waiting until due. state is delayed or

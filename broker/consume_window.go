@@ -157,7 +157,7 @@ func (w *window) creditStep(f *inFlight) int {
 // parkingFull reports whether more parked deliveries would crowd out healthy ones.
 func (w *window) parkingFull(f *inFlight) bool {
 	if !w.adaptive {
-		return f.parked >= w.maxInFlight-w.maxInFlight/4
+		return f.parked >= max(w.maxInFlight-w.maxInFlight/4, 2) // a limit of one asks for one message after another
 	}
 	return f.parked >= maxParked || f.parkedBytes >= maxBytes/2
 }

@@ -30,9 +30,11 @@ type worker struct {
 type handlerCall struct {
 	task        *task
 	retry       bool      // the handler has been called for this delivery before
-	probe       bool      // it started while the breaker was open
 	began       time.Time // zero unless it is timed
 	failedBatch int       // the size of the batch that failed as a whole; see BatchHandler
+
+	inOutage         bool // it started during an outage
+	afterOutageBegan bool // it started during an outage, or before the recovery was trusted
 
 	// firstSeen is when the watchdog first saw this call, which saves reading the clock for
 	// each call. warnings is how often the watchdog has reported the call as long-running.
@@ -94,10 +96,10 @@ func (w *worker) run() {
 			w.dropContextLocked()
 			w.pool.work.Wait()
 		} else if w.mayRunLocked(t) {
-			ctx, d := w.beginCallLocked(t)
+			ctx := w.beginCallLocked(t)
 			w.mu.Unlock()
 			inHandler = true
-			err := w.callHandler(ctx, d)
+			err := w.callHandler(ctx, new(t.d))
 			inHandler = false
 			w.mu.Lock()
 			w.endCallLocked(err)
@@ -117,7 +119,14 @@ func (c *consumer) nextTaskLocked() *task {
 		c.timers.wakeWorkerAt(c.throttle.nextStart)
 		return nil
 	}
-	t := c.queue.pop(c.breaker.allows())
+	paced := c.outage.active() && time.Now().Before(c.outage.nextProbe)
+	t := c.queue.pop(!paced)
+	if t != nil && t.started && c.outage.active() {
+		c.outage.scheduleProbe(time.Now())
+	}
+	if c.outage.active() && c.queue.retries.len > 0 {
+		c.timers.wakeWorkerAt(c.outage.nextProbe)
+	}
 	if s := &c.queue.isolation; t == nil && s.waiting.Len() > 0 && time.Now().Before(s.notBefore) {
 		c.timers.wakeWorkerAt(s.notBefore)
 	}
@@ -160,19 +169,12 @@ func (c *consumer) abandonLocked(t *task) {
 	c.reportLocked(Errorf(ErrLeaseLost, nil, "message %q will be redelivered: its lease or connection ended while it waited", t.d.ID))
 }
 
-// beginCallLocked makes t the worker's task, and returns the handler's arguments.
-func (w *worker) beginCallLocked(t *task) (context.Context, *Delivery) {
-	w.call = handlerCall{task: t, retry: t.started, probe: w.breaker.isOpen()}
-	d := &t.firstCopy
-	if t.started {
-		d = new(t.d)
-	}
+// beginCallLocked makes t the worker's task, and returns the handler's context.
+func (w *worker) beginCallLocked(t *task) context.Context {
+	w.call = handlerCall{task: t, retry: t.started, inOutage: w.outage.active(), afterOutageBegan: w.outage.doubts > 0}
 	t.started, t.worker = true, w
 	w.tasks.setState(t, running)
 	w.window.parallel = max(w.window.parallel, w.tasks.byState[running])
-	if w.call.probe {
-		w.breaker.spendProbe(w.call.retry)
-	}
 	if w.limits.CumulativeAcks {
 		w.life.recordStart(t.d.Position)
 	}
@@ -187,7 +189,7 @@ func (w *worker) beginCallLocked(t *task) (context.Context, *Delivery) {
 	if w.limits.FixedLease || w.throttle.interval > 0 {
 		w.raiseCreditLocked()
 	}
-	return w.contextLocked(), d
+	return w.contextLocked()
 }
 
 // callHandler calls the handler with the timeout, and turns a panic into an error.

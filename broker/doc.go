@@ -24,7 +24,7 @@
 //   - [HealthOf] and [WatchErrors] report connection trouble.
 //
 // Delivery is at least once. To apply an effect exactly once, use an inbox from package
-// dedup. See docs/reference/consume.md for the details.
+// dedup. See publish.md and consume.md in docs/reference for the details.
 //
 // This package depends on no other module.
 package broker

@@ -14,10 +14,8 @@ type Health struct {
 	// cloud service's throttling, if another request has succeeded within ten seconds.
 	Err error
 	// Stall is an [ErrStalled] that gives the reason if [Consume] has messages but makes no
-	// progress. It is nil otherwise.
-	//
-	// If the consumer is blocked, because no worker or no room to prefetch is left, Err reports
-	// the stall too. If the stall is caused only by failing handlers, Err doesn't report it.
+	// progress. It is nil otherwise. A stall doesn't set Err, because the cause may be a slow
+	// handler, or a dependency whose outage would make all replicas unready.
 	Stall error
 	// LastContact is when the broker last responded, or zero if it never has. An idle publisher
 	// may have no contact for any length of time.

@@ -71,6 +71,9 @@ type ReceiverLimits struct {
 	// [Consume] then prefers to handle a message out of order, rather than nack it repeatedly
 	// and use up its delivery limit.
 	Unordered bool
+	// OneAtATime is set if the subscription delivers a message only after the previous one is
+	// settled, whatever their keys. [Consume] then logs a warning if it has several workers.
+	OneAtATime bool
 }
 
 // Streamer is a receiver that can keep requests open between calls of Receive, which
@@ -101,6 +104,9 @@ type Streamer interface {
 // following method, which makes [Consume] faster:
 //
 //	func (w wrapper) Streamer() broker.Streamer { return broker.StreamerOf(w.Receiver) }
+//
+// Consume logs a warning if a wrapper of a streaming receiver has no such method. To keep
+// streaming off without the warning, return nil from it.
 func StreamerOf(r Receiver) Streamer {
 	if source, ok := r.(streamerSource); ok {
 		return source.Streamer()

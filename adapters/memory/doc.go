@@ -24,5 +24,5 @@
 // The parameters correspond to [WithWindow], [WithLease], [WithMaxDeliveries] and
 // [WithMaxBody]. Values that differ from an earlier Open of NAME are ErrConflict.
 //
-// docs/reference/consume.md describes its behaviour in detail.
+// docs/reference/brokers/memory.md describes its behaviour in detail.
 package memory

@@ -43,7 +43,7 @@ type settings struct {
 func (r *receiver) ReceiverLimits() broker.ReceiverLimits {
 	s := r.settings.Load()
 	return broker.ReceiverLimits{MaxDeliveries: cmp.Or(s.maxDeliveries, s.dropsAt), DropsAtLimit: s.dropsAt > 0 && s.maxDeliveries == 0,
-		Unordered: s.maxAckPending != 1}
+		Unordered: s.maxAckPending != 1, OneAtATime: s.maxAckPending == 1 && s.partitions <= 1}
 }
 
 // loadSettings reads the consumer's settings.

@@ -14,5 +14,5 @@
 // [Telemetry.Inject] to give a message the request's context before it goes into an outbox.
 //
 // A program that doesn't import this package doesn't link OpenTelemetry.
-// docs/reference/consume.md lists the spans and metrics.
+// docs/reference/telemetry.md lists the spans and metrics.
 package otel

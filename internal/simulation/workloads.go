@@ -21,10 +21,13 @@ func Workloads() []Workload {
 		{Name: "outage-postpone-1s", MaxDeliveries: 10, LongLease: true, run: handlerOutage(broker.Postpone(errHandler, time.Second))},
 		{Name: "outage-postpone-6s", MaxDeliveries: 10, LongLease: true, run: handlerOutage(broker.Postpone(errHandler, 6*time.Second))},
 		{Name: "outage-one-key", MaxDeliveries: 20, LongLease: true, run: outageOfOneKey},
+		{Name: "partial-outage", MaxDeliveries: 20, LongLease: true, exempt: keysWaitForEachOther, run: partialOutage},
 		{Name: "all-bad", MaxDeliveries: 10, LongLease: true, run: allBad},
 
 		{Name: "postponed", MaxDeliveries: 10, LongLease: true, exempt: keysWaitForEachOther, run: postponedInFront},
 		{Name: "failing-key", MaxDeliveries: 10, LongLease: true, exempt: keysWaitForEachOther, run: failingKeyInFront},
+		{Name: "failing-tenant", MaxDeliveries: 20, LongLease: true, exempt: keysWaitForEachOther, run: failingTenant},
+		{Name: "deploy-low-limit", MaxDeliveries: 3, exempt: keysWaitForEachOther, run: deployWithLowLimit},
 		{Name: "changed-delivery", MaxDeliveries: 10, run: changedDelivery},
 
 		{Name: "hung", MaxDeliveries: 10, LongLease: true, run: hungHandlers},

@@ -26,7 +26,7 @@ func crashingMessage(restartDelay time.Duration) func(*scene) {
 			if i == n/3 {
 				o.behavior = broken
 			}
-			if o.key == "" && i%4 == n/3%4 { // without Entity.Ordered, messages that share the crashing message's key must still succeed
+			if o.key == "" && i%4 == (n/3+1)%4 {
 				o.key = "busy"
 			}
 		})
@@ -159,7 +159,7 @@ func handlerOutage(failure error) func(*scene) {
 		failures.Store(0)
 		time.Sleep(outageLength - time.Minute)
 		// Don't limit the calls for postponed messages. They are retried after the
-		// delay that the handler requested, not at the circuit breaker's pace.
+		// delay that the handler requested, unless the room for them is full.
 		_, postponed := broker.Postponed(failure)
 		if !postponed && failures.Load() > int64(outageLength/time.Second) {
 			s.failf(Hammered, "", "the handler was called %d times after the first minute of the outage", failures.Load())
@@ -203,19 +203,22 @@ const allBadLimit = time.Hour
 // allBad publishes a backlog of messages that always fail, followed by healthy messages.
 func allBad(s *scene) {
 	s.publish(s.backlogSize(40, 2500), func(_ int, o *order) { o.behavior = broken })
-	s.publish(10, nil)
+	healthy := s.publish(10, nil)
 	s.start(strict, func(ctx context.Context, p *process, m *message, d *broker.Delivery) error {
 		if err := quick(ctx, p, m, d); m.behavior != broken {
 			return err
 		}
 		return errHandler
 	})
+	if !s.mode.Entity.Ordered { // otherwise they share keys with bad messages
+		s.expect(Starved, time.Minute, healthy, "handled, behind a bad backlog,", isHandled)
+	}
 	s.finish(Spared, allBadLimit)
 }
 
 // parkable is a backlog size just below 2,048, the documented number of messages
-// that Consume can hold while they wait for a retry. Beyond that number, only
-// messages without a key can be returned to the broker.
+// that Consume can hold while they wait for a retry. Beyond that number, keyed
+// messages can hold up others until MaxOutage.
 const parkable = 2000
 
 // postponedInFront runs a workload in which the first messages are postponed until the later

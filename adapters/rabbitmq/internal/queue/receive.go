@@ -105,6 +105,7 @@ func (c *conn) OpenReceiver(ctx context.Context, subscription string, o broker.R
 // ReceiverLimits implements driver.LimitedReceiver.
 func (r *receiver) ReceiverLimits() broker.ReceiverLimits {
 	return broker.ReceiverLimits{MaxDeliveries: r.entity.MaxDeliveries, FixedLease: r.lease > 0, Lease: r.lease, Unordered: !r.entity.Ordered,
+		OneAtATime:   r.entity.Ordered && r.prefetch() == 1,
 		NackReorders: r.entity.MaxDeliveries == 0} // RMQ-F-40
 }
 

@@ -1,0 +1,204 @@
+package broker_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/bubbletest"
+)
+
+// recommended has the options of the production guide.
+var recommended = broker.ConsumeOptions{HandlerTimeout: 30 * time.Second, MaxAttempts: 10,
+	Backoff: broker.Backoff{Min: 2 * time.Second, Max: 5 * time.Minute, NoJitter: true}}
+
+// send publishes n messages whose IDs begin with prefix.
+func (r *rig) send(prefix string, n int, key func(id string) string) {
+	msgs := make([]broker.Message, n)
+	for i := range msgs {
+		id := fmt.Sprint(prefix, "-", i)
+		msgs[i] = broker.Message{ID: id, Key: key(id)}
+	}
+	_, err := r.pub.Publish(r.t.Context(), msgs...)
+	must(r.t, err)
+}
+
+func noKey(string) string { return "" }
+
+// One tenant's messages keep arriving until they are many times the room for parked messages.
+func TestFailingTenantDoesNotDelayOthers(t *testing.T) {
+	postponed := broker.Postpone(errDown, 30*time.Second)
+	ownKey, tenantKey := func(id string) string { return id }, func(string) string { return "tenant" }
+	for name, c := range map[string]struct {
+		result error
+		key    func(id string) string
+	}{
+		"fails":                      {errDown, noKey},
+		"fails, with one key":        {errDown, tenantKey},
+		"fails, with many keys":      {errDown, ownKey},
+		"is postponed":               {postponed, noKey},
+		"is postponed, with one key": {postponed, tenantKey},
+		"is postponed, many keys":    {postponed, ownKey},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				r := newRig(t, broker.Entity{MaxDeliveries: 6, DeadLetter: "dead"})
+				o := recommended
+				o.MaxInFlight, o.ErrorHook = 64, func(error) {}
+				var handled calls
+				defer r.consume(func(_ context.Context, d *broker.Delivery) error {
+					if time.Sleep(10 * time.Millisecond); strings.HasPrefix(d.ID, "bad") {
+						return c.result
+					}
+					return handled.add(d)
+				}, o)()
+				for round := range 100 {
+					r.send(fmt.Sprint("bad", round), 10, c.key)
+					time.Sleep(time.Second)
+					r.send(fmt.Sprint("good", round), 1, noKey)
+					if time.Sleep(time.Second); handled.total() != round+1 {
+						t.Fatalf("the healthy message of round %d waited for over a second", round)
+					}
+					time.Sleep(18 * time.Second)
+				}
+			})
+		})
+	}
+}
+
+// The key's backlog fills the room, and replicas share the messages that are returned.
+func TestBadMessageDoesNotTakeItsKeyToTheDeadLetterQueue(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		r := newRig(t, broker.Entity{MaxDeliveries: 20, DeadLetter: "dead"})
+		r.publish(100, "k")
+		o := recommended
+		o.MaxInFlight = 16
+		var handled calls
+		for range 3 {
+			r.rcv = r.open()
+			defer r.consume(func(_ context.Context, d *broker.Delivery) error {
+				if d.ID == "000" {
+					return errDown
+				}
+				return handled.add(d)
+			}, o)()
+		}
+		if time.Sleep(20 * time.Minute); handled.total() != 99 || len(r.deadLetters()) != 1 {
+			t.Errorf("%d of 99 handled, left %+v", handled.total(), r.stats())
+		}
+	})
+}
+
+func TestBackoffIsTheSameOnAnyNumberOfReplicas(t *testing.T) {
+	for _, replicas := range []int{1, 16} {
+		bubbletest.Run(t, func(t *testing.T) {
+			r := newRig(t, broker.Entity{MaxDeliveries: 20, DeadLetter: "dead"})
+			var at []time.Duration
+			start := time.Now()
+			for range replicas {
+				r.rcv = r.open()
+				defer r.consume(func(context.Context, *broker.Delivery) error {
+					r.mu.Lock()
+					defer r.mu.Unlock()
+					at = append(at, time.Since(start).Truncate(2*time.Second)) // crash isolation adds 200 ms to some
+					return errDown
+				}, recommended)()
+				synctest.Wait()
+			}
+			r.publish(1)
+			time.Sleep(14 * time.Minute)
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			if got := fmt.Sprint(at); got != "[0s 2s 6s 14s 30s 1m2s 2m6s 4m14s 8m30s 13m30s]" {
+				t.Errorf("%d replicas: attempts at %s", replicas, got)
+			}
+		})
+	}
+}
+
+func TestOneAttemptNeverRepeatsABatch(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		r := newRig(t, broker.Entity{DeadLetter: "dead"})
+		r.publish(16)
+		var seen atomic.Int64
+		stop := r.consume(broker.BatchHandler(8, time.Second, func(_ context.Context, ds []*broker.Delivery, _ []error) error {
+			seen.Add(int64(len(ds)))
+			return errDown
+		}), broker.ConsumeOptions{MaxAttempts: 1})
+		time.Sleep(time.Minute)
+		must(t, stop())
+		if dead := len(r.deadLetters()); seen.Load() != 16 || dead != 16 {
+			t.Errorf("%d deliveries were handled, %d dead-lettered", seen.Load(), dead)
+		}
+	})
+}
+
+func TestRestartWithALowLimitKeepsAllWorkersBusy(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		r := newRig(t, broker.Entity{MaxDeliveries: 3, DeadLetter: "dead"})
+		r.publish(80)
+		r.spendDeliveries(1)
+		var handled calls
+		defer r.consume(func(_ context.Context, d *broker.Delivery) error {
+			time.Sleep(100 * time.Millisecond)
+			return handled.add(d)
+		}, broker.ConsumeOptions{})()
+		if time.Sleep(1100 * time.Millisecond); handled.total() != 80 {
+			t.Errorf("%d of 80 handled", handled.total())
+		}
+	})
+}
+
+func TestSuspectsOfAKeyKeepTheirOrder(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		r := newRig(t, broker.Entity{MaxDeliveries: 5, DeadLetter: "dead"})
+		r.publish(10, "k")
+		r.spendDeliveries(3)
+		var handled calls
+		var order keyOrder
+		defer r.consume(func(_ context.Context, d *broker.Delivery) error {
+			order.check(t, d)
+			return handled.add(d)
+		}, broker.ConsumeOptions{})()
+		if time.Sleep(time.Minute); handled.total() != 10 {
+			t.Errorf("%d of 10 handled", handled.total())
+		}
+	})
+}
+
+// The subscription has no dead-letter destination, and other messages keep succeeding.
+func TestMessageThatPinsAnOffsetIsAStall(t *testing.T) {
+	for name, result := range map[string]error{"poison": broker.Poison(errDown), "failing without a limit": errDown} {
+		t.Run(name, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				r := newRig(t, broker.Entity{})
+				r.rcv.Receiver = cumulative{r.rcv.Receiver}
+				r.publish(1)
+				var fixed atomic.Bool
+				defer r.consume(func(_ context.Context, d *broker.Delivery) error {
+					if d.ID == "000" && !fixed.Load() {
+						return result
+					}
+					return nil
+				}, broker.ConsumeOptions{})()
+				for round := range 70 {
+					r.send(fmt.Sprint("good", round), 1, noKey)
+					time.Sleep(time.Second)
+				}
+				if err := broker.HealthOf(r.conn).Stall; !errors.Is(err, broker.ErrStalled) || !strings.Contains(err.Error(), `"000"`) || r.reported(broker.ErrStalled) != 1 {
+					t.Errorf("stall: %v; reported %d times", err, r.reported(broker.ErrStalled))
+				}
+				fixed.Store(true)
+				if time.Sleep(31 * time.Second); broker.HealthOf(r.conn).Stall != nil {
+					t.Errorf("after the message was handled: %v", broker.HealthOf(r.conn).Stall)
+				}
+			})
+		})
+	}
+}

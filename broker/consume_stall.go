@@ -1,0 +1,121 @@
+package broker
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+const (
+	// shortStall and longStall are the times without progress that count as a stall. The short
+	// one applies if the cause can't be a slow handler.
+	shortStall = 10 * time.Second
+	longStall  = time.Minute
+	// stallReminder is how often a continuing stall is reported again.
+	stallReminder = 5 * time.Minute
+)
+
+// stallState is what the watchdog needs to recognize and report a stall.
+type stallState struct {
+	progressed   bool // a message has finished since the last check
+	lastProgress time.Time
+	lastError    error     // the latest handler error since the last progress
+	retryBy      time.Time // when all failed messages should have been retried or redelivered
+	pin          pinnedOffset
+	reported     time.Time // when ErrorHook last received this stall; zero if it hasn't
+}
+
+// pinnedOffset describes a message of a log that can be neither acked nor dead-lettered. Later
+// messages are handled, but their offsets can't be committed.
+type pinnedOffset struct {
+	key    string // the result of messageKey; empty if there is no such message
+	reason string
+	since  time.Time
+	until  time.Time // if it hasn't failed again by then, its partition has moved
+}
+
+// pinOffsetLocked records that t's message will be handled again after delay, and that no limit
+// ends these retries. Only one such message is tracked at a time.
+func (c *consumer) pinOffsetLocked(t *task, delay time.Duration, why string) {
+	if !c.limits.CumulativeAcks {
+		return
+	}
+	pin, key, now := &c.stall.pin, messageKey(&t.d), time.Now()
+	if now.After(pin.until) {
+		*pin = pinnedOffset{key: key, since: now}
+	}
+	if pin.key == key {
+		pin.until = now.Add(min(delay, MaxDelay) + longStall)
+		pin.reason = fmt.Sprintf("no offset after %d can be committed in partition %q, because message %q %s", t.d.Position.Offset, t.d.Position.Partition, t.d.ID, why)
+	}
+}
+
+func (s *stallState) expectRetry(delay time.Duration) {
+	if by := time.Now().Add(min(delay, MaxDelay) + shortStall); by.After(s.retryBy) {
+		s.retryBy = by
+	}
+}
+
+// hasWorkLocked reports whether a message is in flight, or has failed and is about to return.
+func (c *consumer) hasWorkLocked(now time.Time) bool {
+	s := &c.stall
+	return c.tasks.len > 0 || s.lastError != nil && now.Before(s.retryBy) || now.Before(s.pin.until)
+}
+
+// updateStallLocked sets or clears the stall in the receiver's health, and reports it.
+func (c *consumer) updateStallLocked(now time.Time) {
+	s := &c.stall
+	if s.progressed || !c.hasWorkLocked(now) || c.throttle.paused {
+		s.progressed, s.lastProgress, s.lastError = false, now, nil
+	}
+	since := s.lastProgress
+	reason, known := c.stallReasonLocked(now.Sub(since))
+	if reason == "" && now.Before(s.pin.until) && now.Sub(s.pin.since) >= longStall && !c.throttle.paused {
+		since, reason, known = s.pin.since, s.pin.reason, false
+	}
+	if reason == "" {
+		s.reported = time.Time{}
+		c.source.setStall(nil)
+		return
+	}
+	err := fmt.Errorf("%w since %s: %s", ErrStalled, since.Format(time.RFC3339), reason)
+	if s.lastError != nil {
+		// The cause is not wrapped, so that the stall isn't mistaken for a handler's result.
+		err = fmt.Errorf("%w; last handler error: %s", err, reasonOf(s.lastError))
+	}
+	c.source.setStall(err)
+	if !known && now.Sub(s.reported) >= stallReminder {
+		s.reported = now
+		c.reportLocked(err)
+	}
+}
+
+// stallReasonLocked returns why no message has finished for the time idle, or "" if that is no
+// stall. known is true if ErrorHook has already received the cause, as failures or long-running
+// handlers.
+func (c *consumer) stallReasonLocked(idle time.Duration) (reason string, known bool) {
+	if idle < shortStall || c.life.draining {
+		return "", false
+	}
+	f, workers := &c.tasks, c.pool.workers
+	// Neither a slow handler nor a low rate limit is a stall.
+	expected := max(4*c.window.pace.slowest, min(c.opts.HandlerTimeout, MaxDelay)+shortStall, 2*c.throttle.interval)
+	long := idle >= max(longStall, expected)
+	hung := long && f.byState[running] > 0 && !slices.ContainsFunc(workers, func(w *worker) bool {
+		return w.call.task != nil && time.Since(w.call.firstSeen) < idle/2
+	})
+	allHung := hung && f.byState[running] == len(workers)
+	switch {
+	case !allHung && c.outage.active():
+		return fmt.Sprintf("every handler fails or postpones, which suggests an outage; retries are paced, and failures don't count, for up to %s (MaxOutage)", c.opts.MaxOutage), false
+	case !allHung && f.len > 0 && c.capacityLocked() == 0 && (long || c.window.parkingFull(f) && idle >= expected):
+		return fmt.Sprintf("the prefetch limit is reached with %s, the oldest being %q (%d running, %d waiting for a retry or behind one, %d being settled)",
+			amount(f.len, "message"), f.oldest.d.ID, f.byState[running], f.parked, f.byState[finished]+f.byState[settling]), false
+	case hung:
+		w := workers[slices.IndexFunc(workers, func(w *worker) bool { return w.call.task != nil })]
+		return fmt.Sprintf("%d of %d workers are in handlers that don't return, such as that of %q", f.byState[running], len(workers), w.call.task.d.ID), !allHung
+	case long && c.stall.lastError != nil:
+		return "the only messages that arrive keep failing or being postponed", !isA[*postponed](c.stall.lastError)
+	}
+	return "", false
+}
