@@ -86,6 +86,14 @@ func (e *explorer) diagnose(name Scenario) (fixes []string, needsStore bool) {
 			"another message changed the data during the stall" + where + ": read and write it in one statement, or lock the row in the transaction",
 			"or give messages that change the same data the same Key, with Entity.Ordered",
 		}, false
+	case name == FailOnDuplicate && at.name != "":
+		return one("%s failed while a duplicate was handled: return the error, and don't treat the message as new or undo its marker", at.name), false
+	case name == CancelInHandler && (r.fault == nil || r.fault.kind == cancellation) && r.settledDespiteFault:
+		return one("the message was settled although its context was cancelled: return the context's error, because nil acks the message during a shutdown too"), false
+	case name == CancelInHandler:
+		return one("a call that returns context.Canceled may have been applied: treat its outcome as unknown, and return the error"), true
+	case name == Replay && !e.startAt.IsZero():
+		return one("duplicates are skipped only until the date changes: derive markers, idempotency keys and table names from the message, not from the current date"), false
 	case name == Replay && passed(CrashBeforeAck) && passed(DuplicatePublish):
 		return one("early duplicates are skipped but late ones aren't: keep markers for as long as a message can be replayed (dedup.OpenOptions.Window)"), false
 	case (name == Replay || name == Rewind) && passed(CrashBeforeAck):

@@ -28,7 +28,7 @@ type consumer struct {
 	fault    *fault      // the armed fault, or nil
 	down     *Dependency // the dependency that has an outage, or nil
 	downErr  error       // the result of a call during the outage
-	downAt   time.Time   // when the outage began or the consumer crashed
+	downAt   time.Time   // when the outage began, the consumer crashed or a handler was interrupted
 	refusals int         // calls that were refused since downAt
 }
 
@@ -38,6 +38,7 @@ type step struct {
 	name       string
 	dependency *Dependency // nil for a call of Step
 	after      bool
+	ctx        context.Context // the context of the dependency's call
 	// keepsTransaction is true if the step belongs to an SQL statement in a transaction, and
 	// the database would keep that transaction open if the statement failed.
 	keepsTransaction bool
@@ -74,12 +75,14 @@ const (
 	stall
 	errorBefore
 	errorAfter
-	statusBefore   // the request is not sent, and gets an HTTP 503 response
-	statusAfter    // the request is sent, but its response is replaced by HTTP 504
-	outage         // like errorBefore, but later calls to the dependency fail too
-	statusOutage   // like statusBefore, but later requests fail too
-	throttled      // the request is not sent, and gets an HTTP 429 response
-	statementError // a statement fails, and its transaction stays open
+	statusBefore         // the request is not sent, and gets an HTTP 503 response
+	statusAfter          // the request is sent, but its response is replaced by HTTP 504
+	outage               // like errorBefore, but later calls to the dependency fail too
+	statusOutage         // like statusBefore, but later requests fail too
+	throttled            // the request is not sent, and gets an HTTP 429 response
+	statementError       // a statement fails, and its transaction stays open
+	cancellation         // the handler's context ends; a call that has been applied still succeeds
+	cancellationInFlight // the handler's context ends after a call is applied, and the call returns the context's error
 )
 
 // statuses maps each kind of HTTP fault to the status code that it returns.
@@ -102,21 +105,21 @@ func (k faultKind) err() error {
 	return timeoutError{}
 }
 
-// fault is a crash, stall or error that is injected into one step of a run.
+// fault is a crash, stall, cancellation or error that is injected into one step of a run.
 type fault struct {
 	kind      faultKind
 	remaining int                  // counts matching steps down; the fault is injected at zero
 	at        atomic.Pointer[step] // the step into which the fault was injected
 
 	stalled, resume chan struct{} // stalled is closed when the stall begins; closing resume ends it
-	losesLease      *delivery     // the delivery whose lease ends with the stall, or nil
+	target          *delivery     // the delivery that loses its lease in the stall, or whose context is cancelled; may be nil
 }
 
 func (f *fault) injected() bool { return f.at.Load() != nil }
 
 func (f *fault) matches(s step) bool {
 	switch {
-	case f.kind == crash || f.kind == stall:
+	case f.kind == crash || f.kind == stall || f.kind == cancellation:
 		return true
 	case s.dependency == nil:
 		return false
@@ -125,7 +128,7 @@ func (f *fault) matches(s step) bool {
 	case statuses[f.kind] != 0:
 		return s.dependency.kind == httpKind && s.after == (f.kind == statusAfter)
 	}
-	return s.after == (f.kind == errorAfter)
+	return s.after == (f.kind == errorAfter || f.kind == cancellationInFlight)
 }
 
 // timeoutError is the error of a failed call. It is the same before and after the effect,
@@ -177,19 +180,21 @@ func (c *consumer) crash(when string) {
 	c.cancel()
 }
 
-// maxRefusals is how many calls fail after a crash or during an outage before calls succeed
-// again. Without this limit, a handler that retries without sleeping would loop forever.
+// maxRefusals is how many calls fail after a crash, a cancellation or the start of an outage
+// before calls succeed again. Without this limit, a handler that retries without sleeping would
+// loop forever.
 const maxRefusals = 1000
 
-// injectedOutageError returns the error with which a call to dependency must fail because the
-// consumer has crashed or the dependency has an outage. It returns nil if the call may proceed.
+// injectedOutageError returns the error with which the call at step s must fail because the
+// consumer has crashed, the call's context was interrupted or the dependency has an outage. It
+// returns nil if the call may proceed.
 //
 // A handler that retries forever would hang the test. So calls proceed again after maxRefusals
 // failures or after run.stall, as if the network had recovered.
-func (c *consumer) injectedOutageError(dependency *Dependency) error {
+func (c *consumer) injectedOutageError(s step) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if dependency == nil || !c.crashed.Load() && c.down != dependency {
+	if s.dependency == nil || !c.crashed.Load() && !interrupted(s.ctx) && c.down != s.dependency {
 		return nil
 	}
 	switch c.refusals++; {
@@ -197,6 +202,8 @@ func (c *consumer) injectedOutageError(dependency *Dependency) error {
 		return nil
 	case c.crashed.Load():
 		return timeoutError{}
+	case interrupted(s.ctx):
+		return s.ctx.Err()
 	}
 	return c.downErr
 }
@@ -229,7 +236,7 @@ func (c *consumer) reachStep(s step) error {
 		s.pause(r.test.duration(time.Millisecond, 100*time.Millisecond), c.ctx.Done())
 	}
 	if !s.after {
-		if err := c.injectedOutageError(s.dependency); err != nil {
+		if err := c.injectedOutageError(s); err != nil {
 			return err
 		}
 	}
@@ -253,8 +260,8 @@ func (c *consumer) inject(f *fault, s step) error {
 	case crash:
 		c.crash(s.String())
 	case stall:
-		if f.losesLease != nil {
-			f.losesLease.leaseLost.Store(true)
+		if f.target != nil {
+			f.target.leaseLost.Store(true)
 		}
 		r.eventf("%s stalls%s", c.name, s)
 		close(f.stalled)
@@ -262,6 +269,13 @@ func (c *consumer) inject(f *fault, s step) error {
 		r.current.Store(c)
 		r.eventf("%s continues", c.name)
 		return nil
+	case cancellation, cancellationInFlight:
+		f.target.interrupt(s.String())
+		if s.dependency == nil || !r.awaitInterruption(s.ctx) || s.after && f.kind == cancellation {
+			return nil
+		}
+		err = s.ctx.Err()
+		r.eventf("%s: %s returns: %v", c.name, s.name, err)
 	case outage:
 		r.eventf("%s: %s is not applied, and %s stays unreachable", c.name, s.name, s.dependency.name)
 	case statusOutage:

@@ -23,7 +23,9 @@ type delivery struct {
 	run      *run
 	consumer *consumer
 	message  *storedMessage
-	done     chan struct{} // closed when the handler has ended and the message is settled
+	done     chan struct{}   // closed when the handler has ended and the message is settled
+	ctx      context.Context // the handler's context
+	cancel   context.CancelCauseFunc
 
 	leaseLost atomic.Bool // if true, every settle fails with LeaseLost
 	exited    atomic.Bool // Step has ended a goroutine of this delivery
@@ -38,6 +40,7 @@ type delivery struct {
 func (r *run) newDelivery(c *consumer, m *storedMessage) *delivery {
 	m.deliveries++
 	d := &delivery{run: r, consumer: c, message: m, done: make(chan struct{})}
+	d.ctx, d.cancel = context.WithCancelCause(context.WithValue(c.ctx, deliveryKey{}, d))
 	d.Delivery = broker.Delivery{
 		Message:  m.Message,
 		Attempt:  r.attemptOf(m),
@@ -68,13 +71,12 @@ func (r *run) attemptOf(m *storedMessage) broker.Attempt {
 // start calls the handler on a new goroutine, and settles the message when the handler ends,
 // unless the consumer has crashed.
 func (d *delivery) start() {
-	ctx, cancel := context.WithCancel(context.WithValue(d.consumer.ctx, deliveryKey{}, d))
 	d.err = errors.New("the handler's goroutine exited")
 	d.consumer.running.Add(1)
 	go func() {
 		defer close(d.done)
 		defer d.consumer.running.Add(-1)
-		defer cancel()
+		defer d.cancel(nil)
 		defer func() {
 			if p := recover(); p != nil {
 				d.err = fmt.Errorf("panic: %v", p)
@@ -83,15 +85,46 @@ func (d *delivery) start() {
 				d.settleByResult()
 			}
 		}()
-		d.callHandler(ctx)
+		d.callHandler()
 	}()
+}
+
+// errInterrupted is the cause with which [CancelInHandler] cancels a handler's context.
+var errInterrupted = fmt.Errorf("injected cancellation: %w", context.Canceled)
+
+// interrupt cancels the handler's context, and leaves the consumer running.
+func (d *delivery) interrupt(when string) {
+	c := d.consumer
+	d.run.eventf("%s cancels the context of %s%s", c.name, d.ID, when)
+	c.mu.Lock()
+	c.downAt = time.Now()
+	c.mu.Unlock()
+	d.cancel(errInterrupted)
+}
+
+// interrupted reports whether ctx has ended because of interrupt.
+func interrupted(ctx context.Context) bool { return context.Cause(ctx) == errInterrupted }
+
+// awaitInterruption is like interrupted, but first waits briefly for ctx to end, because
+// broker.BatchHandler passes a cancellation on from another goroutine. It waits in real time,
+// since the caller may hold a mutex that would stop virtual time.
+func (r *run) awaitInterruption(ctx context.Context) bool {
+	if ctx.Done() != nil && r.poll != nil {
+		for range 3 {
+			select {
+			case <-ctx.Done():
+			case <-r.poll:
+			}
+		}
+	}
+	return interrupted(ctx)
 }
 
 // callHandler calls the handler. It is a separate function so that onHandlerGoroutine can find
 // its name in a stack trace.
-func (d *delivery) callHandler(ctx context.Context) {
+func (d *delivery) callHandler() {
 	delivered := d.Delivery
-	d.err = d.consumer.handler(ctx, &delivered)
+	d.err = d.consumer.handler(d.ctx, &delivered)
 }
 
 // settleByResult acks, nacks or dead-letters the message, depending on the error that the
@@ -102,7 +135,7 @@ func (d *delivery) settleByResult() {
 		d.run.eventf("%s fails on %s: %s", d.consumer.name, d.ID, strings.ReplaceAll(d.err.Error(), "\n", "; "))
 		s.Action = broker.Nack
 		s.Delay, _ = broker.Postponed(d.err)
-		if broker.IsPoison(d.err) {
+		if broker.IsPoison(d.err) && !interrupted(d.ctx) {
 			s.Action = broker.DeadLetter
 		}
 	}
@@ -152,9 +185,13 @@ func (d *delivery) settle(s broker.Settlement) broker.Outcome {
 }
 
 // Settle implements broker.Handle.
-func (d *delivery) Settle(_ context.Context, settlements []broker.Settlement) (first error) {
+func (d *delivery) Settle(ctx context.Context, settlements []broker.Settlement) (first error) {
 	for i := range settlements {
-		settlements[i].Outcome = d.settle(settlements[i])
+		if interrupted(ctx) {
+			settlements[i].Outcome = broker.Outcome{Err: broker.Errorf(broker.ErrUnknownOutcome, ctx.Err(), "settle %s", d.ID)}
+		} else {
+			settlements[i].Outcome = d.settle(settlements[i])
+		}
 		if first == nil {
 			first = settlements[i].Outcome.Err
 		}

@@ -8,8 +8,8 @@ import (
 	"github.com/onceline/onceline/broker"
 )
 
-// Step marks a place where a scenario can crash or stall the handler, and adds name to the
-// run's events. Call it from a fake dependency, before and after the fake applies its effect.
+// Step marks a place where a scenario can crash, stall or cancel the handler, and adds name to
+// the run's events. Call it from a fake dependency, before and after the fake applies its effect.
 // Call it with the handler's context and on the handler's goroutine. With any other context it
 // does nothing.
 //
@@ -72,8 +72,10 @@ func newDependency(t testing.TB, name string, kind dependencyKind) *Dependency {
 // either without calling apply or after apply has succeeded. That error is a net.Error, and
 // wraps context.DeadlineExceeded. Call returns the same error if the consumer crashes at a
 // step. All later calls of the crashed consumer return it without calling apply.
+//
+// If [CancelInHandler] has cancelled ctx, Call returns ctx's error, as a real client would.
 func (d *Dependency) Call(ctx context.Context, operation string, apply func() error) error {
-	return d.call(d.consumerOf(ctx), step{name: d.name + " " + operation}, 1, apply)
+	return d.call(d.consumerOf(ctx), step{name: d.name + " " + operation, ctx: ctx}, 1, apply)
 }
 
 // consumerOf returns the consumer that makes a call, or nil if no fault applies to the call.
@@ -137,7 +139,7 @@ func (p *publisher) Publish(ctx context.Context, msgs ...broker.Message) (receip
 	if len(msgs) == 0 {
 		return p.Publisher.Publish(ctx)
 	}
-	injected := p.dependency.call(p.dependency.consumerOf(ctx), step{name: "Publish"}, int64(len(msgs)), func() error {
+	injected := p.dependency.call(p.dependency.consumerOf(ctx), step{name: "Publish", ctx: ctx}, int64(len(msgs)), func() error {
 		receipts, err = p.Publisher.Publish(ctx, msgs...)
 		return nil // count the call as applied, because even a failed Publish may have stored messages
 	})

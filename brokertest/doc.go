@@ -2,9 +2,9 @@
 //
 // [Run] takes a broker's declared boundary, some messages, a handler and a check of the
 // resulting state. It delivers the messages in each [Scenario] that the boundary allows:
-// duplicates, crashes, failing dependencies, concurrent deliveries, reordering and replays.
-// The check must pass after every one. A failure names the scenario, lists its events and
-// suggests a fix.
+// duplicates, crashes, failing dependencies, cancellations, concurrent deliveries, reordering
+// and replays. The check must pass after every one. A failure names the scenario, lists its
+// events and suggests a fix.
 //
 // No broker runs. The deliveries follow a fixed script in virtual time (testing/synctest),
 // so a deterministic handler gets the same result in every run. Set [Test.RealTime] for a

@@ -32,6 +32,7 @@ type explorer struct {
 	last    *run  // the latest run
 	err     error // the failure of the latest run
 	gaps    []gap
+	startAt time.Time // the virtual time at which a run starts; zero leaves the clock as it is
 }
 
 // gap is a part of a scenario that could not be tested.
@@ -52,6 +53,14 @@ var (
 func (e *explorer) reportGap(g gap) {
 	if !slices.Contains(e.gaps, g) {
 		e.gaps = append(e.gaps, g)
+	}
+}
+
+// skipAfterFailure skips the scenario if an earlier one has failed. It is for scenarios that
+// would report the same mistake again.
+func (e *explorer) skipAfterFailure() {
+	if len(e.failed) > 0 {
+		e.t.Skipf("the handler must pass %s first", e.failed[0])
 	}
 }
 
@@ -129,6 +138,7 @@ func (e *explorer) runScript(script func(*run)) (reached bool) {
 	}
 	var poll <-chan time.Time
 	body := func(t *testing.T) {
+		time.Sleep(time.Until(e.startAt)) // before Setup, whose tickers would make a long sleep slow
 		r := newRun(t, e.suite, e.workers, poll)
 		if r.service = e.Setup(t); r.service.NewHandler == nil || r.service.Check == nil {
 			t.Fatal("brokertest: Setup must return both Service.NewHandler and Service.Check")

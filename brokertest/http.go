@@ -41,7 +41,7 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 	var resp *http.Response
 	sent := false
-	err := t.dependency.call(t.dependency.consumerOf(req.Context()), step{name: req.Method + " " + req.URL.Path}, writes, func() (err error) {
+	err := t.dependency.call(t.dependency.consumerOf(req.Context()), step{name: req.Method + " " + req.URL.Path, ctx: req.Context()}, writes, func() (err error) {
 		sent = true
 		resp, err = t.next.RoundTrip(req)
 		return err

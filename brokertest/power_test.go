@@ -1,7 +1,9 @@
 package brokertest_test
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"database/sql"
 	"errors"
 	"fmt"
@@ -88,6 +90,71 @@ var correctHandlers = []shopHandler{
 			return nil
 		})
 	}},
+	{"unexpected errors are poison", charged, stateless(func(ctx context.Context, s *shop, d *broker.Delivery) error {
+		if _, err := s.cache.get(ctx, "price"); err != nil && !errors.Is(err, context.DeadlineExceeded) {
+			return broker.Poison(err) // Consume nacks the message if ctx has ended
+		}
+		return s.charge(ctx, d.ID, d.ID)
+	})},
+	{"settles by itself", charged, stateless(func(ctx context.Context, s *shop, d *broker.Delivery) error {
+		if _, err := s.cache.get(ctx, "price"); err != nil && !errors.Is(err, context.DeadlineExceeded) {
+			_, err := d.DeadLetter(ctx, "no price") // fails if ctx has ended
+			return err
+		}
+		if err := s.charge(ctx, d.ID, d.ID); err != nil {
+			return err
+		}
+		_, err := d.Ack(ctx)
+		return err
+	})},
+	{"finishes its work after a cancellation", charged, stateless(func(ctx context.Context, s *shop, d *broker.Delivery) error {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+		defer cancel()
+		return ignoreCancellation(s.charge(ctx, d.ID, d.ID))
+	})},
+	{"retries with pauses until its context ends", charged, stateless(func(ctx context.Context, s *shop, d *broker.Delivery) error {
+		for s.charge(ctx, d.ID, d.ID) != nil {
+			select {
+			case <-ctx.Done():
+				return ctx.Err()
+			case <-time.After(time.Second):
+			}
+		}
+		return nil
+	})},
+	{"retries a lookup without end", charged, stateless(func(ctx context.Context, s *shop, d *broker.Delivery) error {
+		for {
+			if _, err := s.cache.get(ctx, "price"); err == nil {
+				return s.charge(ctx, d.ID, d.ID)
+			}
+		}
+	})},
+	{"optional cache before an idempotency key", charged, stateless(func(ctx context.Context, s *shop, d *broker.Delivery) error {
+		if state, _ := s.cache.get(ctx, d.ID); state == "done" {
+			return nil
+		}
+		if err := s.charge(ctx, d.ID, d.ID); err != nil {
+			return err
+		}
+		_ = s.cache.set(ctx, d.ID, "done", time.Minute)
+		return nil
+	})},
+	{"idempotency key with the message's date", charged, stateless(func(ctx context.Context, s *shop, d *broker.Delivery) error {
+		return s.charge(ctx, d.ID, d.ID+d.Time.Format(time.DateOnly))
+	})},
+	{"idempotency keys of today and yesterday", charged, stateless(func(ctx context.Context, s *shop, d *broker.Delivery) error {
+		name := func(days int) string { return d.ID + time.Now().AddDate(0, 0, days).Format(time.DateOnly) }
+		yesterdays, err := s.cache.get(ctx, name(-1))
+		if err != nil {
+			return err
+		}
+		key := cmp.Or(yesterdays, rand.Text())
+		todays, err := s.cache.setNX(ctx, name(0), key, week)
+		if err != nil {
+			return err
+		}
+		return s.charge(ctx, d.ID, cmp.Or(todays, key))
+	})},
 }
 
 type scenarios = []brokertest.Scenario
@@ -133,6 +200,15 @@ var verdicts = map[string]struct {
 	"batch marked by its first ID":                    {scenarios{brokertest.CrashBeforeAck, brokertest.Concurrent}, "each member of a batch"},
 	"batch stops at its first error":                  {scenarios{brokertest.FailBeforeEffect, brokertest.Concurrent}, "every member"},
 	"batch stops at its first duplicate":              {scenarios{brokertest.CrashBeforeAck, brokertest.Concurrent}, "each member of a batch"},
+	"cancellation counts as success":                  {scenarios{brokertest.CancelInHandler}, "return the context's error"},
+	"cancellation of a batch counts as success":       {scenarios{brokertest.CancelInHandler}, "return the context's error"},
+	"nil if cancelled before the first call":          {scenarios{brokertest.CancelInHandler}, "return the context's error"},
+	"nil if cancelled between two calls":              {scenarios{brokertest.CancelInHandler}, "return the context's error"},
+	"cancelled call counts as not applied":            {scenarios{brokertest.CancelInHandler}, "may have been applied"},
+	"failed marker counts as new":                     {scenarios{brokertest.FailOnDuplicate}, "don't treat the message as new"},
+	"idempotency key is random if the cache fails":    {scenarios{brokertest.FailOnDuplicate}, "don't treat the message as new"},
+	"idempotency key with today's date":               {scenarios{brokertest.Replay}, "current date"},
+	"markers of the current month":                    {scenarios{brokertest.Replay}, "current date"},
 }
 
 func TestWrongHandlersAreCaught(t *testing.T) {

@@ -37,6 +37,14 @@ const (
 	// response were lost. Like [FailBeforeEffect], it is skipped if the handler uses none of
 	// this package's wrappers.
 	FailAfterEffect Scenario = "fail-after-effect"
+	// FailOnDuplicate redelivers a message that has been applied, and fails each call that the
+	// handler then makes to a dependency. It is skipped if an earlier scenario has failed.
+	FailOnDuplicate Scenario = "fail-on-duplicate"
+	// CancelInHandler cancels the handler's context before the handler starts, and then at each
+	// step in turn, as broker.ConsumeOptions.DrainTimeout does. Unlike after a crash, the
+	// handler's result is settled: nil acks the message, and any error nacks it. The scenario is
+	// skipped if an earlier one has failed.
+	CancelInHandler Scenario = "cancel-in-handler"
 	// Overlap gives a message to a second consumer while the first still handles it.
 	Overlap Scenario = "overlap"
 	// Concurrent handles messages with different keys at once, in one consumer and in two.
@@ -44,7 +52,8 @@ const (
 	Concurrent Scenario = "concurrent"
 	// Reorder delivers the messages in other orders, as far as [Test.Ordered] allows.
 	Reorder Scenario = "reorder"
-	// Replay publishes all messages again with the same IDs, after [Test.ReplayAfter].
+	// Replay publishes all messages again with the same IDs, after [Test.ReplayAfter]. In
+	// virtual time, further runs put the start of a new day, month and year before the replay.
 	Replay Scenario = "replay"
 	// Rewind redelivers all messages, as if an operator had reset the consumer's offset. It runs
 	// only for brokers that keep a log, such as Kafka.
@@ -78,6 +87,8 @@ var scenarios = []scenario{
 	{name: CrashAfterAck, explore: crashAfterAck},
 	{FailBeforeEffect, boundary.EffectCrashBefore, boundary.Lost, failBeforeEffect, crashStores},
 	{FailAfterEffect, boundary.EffectCrashBefore, boundary.Lost, failAfterEffect, crashStores},
+	{FailOnDuplicate, boundary.EffectCrashAfterEffect, boundary.Once, failOnDuplicate, ackStores},
+	{CancelInHandler, boundary.EffectCrashBefore, boundary.Lost, cancelInHandler, crashStores},
 	{Overlap, boundary.EffectZombie, boundary.Once, overlap, zombieStores},
 	{name: Concurrent, explore: concurrent},
 	{name: Reorder, explore: reorder},
@@ -112,20 +123,25 @@ func crashBeforeAck(e *explorer) {
 	for i := range n {
 		for _, end := range slices.Compact([]int{i + 1, n}) {
 			e.runScript(func(r *run) {
-				c := r.startConsumer()
-				r.consume(c, r.log[:i]...)
-				for _, m := range r.log[i:end] {
-					d := r.newDelivery(c, m)
-					d.leaseLost.Store(true)
-					if d.start(); !r.await(d) || d.err != nil {
-						break // later messages of its key must not overtake it
-					}
-				}
-				c.crash(" before it acks")
+				r.loseAcks(i, end)
 				r.consume(r.startConsumer(), r.log[i:]...)
 			})
 		}
 	}
+}
+
+// loseAcks starts a consumer, which handles the messages before index end and then crashes. It
+// acks only the messages before index i.
+func (r *run) loseAcks(i, end int) {
+	c := r.consumeUpTo(i)
+	for _, m := range r.log[i:end] {
+		d := r.newDelivery(c, m)
+		d.leaseLost.Store(true)
+		if d.start(); !r.await(d) || d.err != nil {
+			break // later messages of its key must not overtake it
+		}
+	}
+	c.crash(" before it acks")
 }
 
 // crashAfterAck crashes the consumer after each ack in turn. Before the crash, it delays calls
@@ -133,8 +149,7 @@ func crashBeforeAck(e *explorer) {
 func crashAfterAck(e *explorer) {
 	for i := range e.Messages {
 		e.runScript(func(r *run) {
-			c := r.startConsumer()
-			r.consume(c, r.log[:i]...)
+			c := r.consumeUpTo(i)
 			c.delayBackground.Store(true)
 			first := r.handleAll(c, r.log[i:i+1])
 			if retry := unsettled(first); len(retry) > 0 {
@@ -197,7 +212,36 @@ func reorder(e *explorer) {
 	}
 }
 
+// replay publishes all messages again after a pause. In virtual time, it then repeats that with
+// the start of the year 2001 in the middle of the pause, in UTC and in the local time zone. That
+// moment also starts a day, an ISO week and a month.
 func replay(e *explorer) {
+	if replayAfterPause(e, true); e.RealTime {
+		return
+	}
+	newYear := func(zone *time.Location) time.Time { return time.Date(2001, time.January, 1, 0, 0, 0, 0, zone) }
+	for _, midnight := range slices.CompactFunc([]time.Time{newYear(time.UTC), newYear(time.Local)}, time.Time.Equal) {
+		if e.err != nil {
+			return
+		}
+		e.startAt = midnight.Add(-cmp.Or(e.ReplayAfter, time.Hour) / 2)
+		if replayAfterPause(e, true); e.err == nil {
+			continue
+		}
+		// The check or the messages may be valid only on one date. The failure is the handler's
+		// only if the same run passes without the replay.
+		control := *e
+		control.err = nil
+		if replayAfterPause(&control, false); control.err != nil {
+			e.t.Logf("a change of date is not tested, because it fails the check even without a replay: %v", control.err)
+			e.err = nil
+		}
+	}
+}
+
+// replayAfterPause delivers all messages and lets Test.ReplayAfter pass. If republish is true,
+// it then delivers them again.
+func replayAfterPause(e *explorer, republish bool) {
 	e.runScript(func(r *run) {
 		c, n := r.startConsumer(), len(r.log)
 		r.consume(c, r.log...)
@@ -211,6 +255,12 @@ func replay(e *explorer) {
 		}
 		if !e.RealTime || elapse == nil {
 			time.Sleep(after)
+		}
+		if !e.startAt.IsZero() {
+			r.eventf("a new day, month and year begin in the time zone %v", e.startAt.Location())
+		}
+		if !republish {
+			return
 		}
 		r.eventf("after %v, an operator publishes all messages again", after)
 		for _, m := range r.log[:n] {

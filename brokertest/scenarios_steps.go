@@ -22,11 +22,11 @@ func runAtEachStep(e *explorer, kind faultKind, script func(r *run, message int)
 }
 
 // injectAtEachStep runs once for each step of each message. Each run injects a crash or an error
-// at that step, and then redelivers the unsettled messages.
-func injectAtEachStep(e *explorer, kind faultKind) {
+// at that step, and then redelivers the unsettled messages. prepare delivers the messages before
+// index i, and returns the consumer for message i.
+func injectAtEachStep(e *explorer, kind faultKind, prepare func(r *run, i int) *consumer) {
 	runAtEachStep(e, kind, func(r *run, i int) {
-		c := r.startConsumer()
-		r.consume(c, r.log[:i]...)
+		c := prepare(r, i)
 		batch, rest := r.nextBatch(r.log[i:])
 		c.arm(r.fault)
 		deliveries := r.handleAll(c, batch)
@@ -39,40 +39,91 @@ func injectAtEachStep(e *explorer, kind faultKind) {
 	})
 }
 
+// consumeUpTo starts a consumer, which handles the messages before index i.
+func (r *run) consumeUpTo(i int) *consumer {
+	c := r.startConsumer()
+	r.consume(c, r.log[:i]...)
+	return c
+}
+
 func crashInHandler(e *explorer) {
-	if injectAtEachStep(e, crash); e.runs == 0 {
+	if injectAtEachStep(e, crash, (*run).consumeUpTo); e.runs == 0 {
 		e.reportGap(gapNoStep)
 	}
 }
 
 func failBeforeEffect(e *explorer) {
-	injectErrors(e, errorBefore, statusBefore, outage, throttled, statusOutage, statementError)
+	injectErrors(e, (*run).consumeUpTo, errorBefore, statusBefore, outage, throttled, statusOutage, statementError)
+	e.requireWrapper()
 }
 
-func failAfterEffect(e *explorer) { injectErrors(e, errorAfter, statusAfter) }
+func failAfterEffect(e *explorer) {
+	injectErrors(e, (*run).consumeUpTo, errorAfter, statusAfter)
+	e.requireWrapper()
+}
 
-func injectErrors(e *explorer, kinds ...faultKind) {
+func (e *explorer) requireWrapper() {
+	if e.runs == 0 && e.err == nil {
+		e.reportGap(gapNoWrapper)
+	}
+}
+
+// failOnDuplicate injects errors into the redelivery that follows a lost ack. It reports no gap,
+// because a correct handler may recognize a duplicate without calling a wrapper.
+func failOnDuplicate(e *explorer) {
+	e.skipAfterFailure()
+	injectErrors(e, func(r *run, i int) *consumer {
+		r.loseAcks(i, i+1)
+		return r.startConsumer()
+	}, errorBefore, statusBefore, outage, statementError)
+}
+
+func injectErrors(e *explorer, prepare func(r *run, i int) *consumer, kinds ...faultKind) {
 	_, usesHTTP := e.clean.writesSoFar()[httpKind]
 	_, usesSQL := e.clean.writesSoFar()[sqlKind]
 	for _, kind := range kinds {
 		if e.sawWrapper && (usesHTTP || statuses[kind] == 0) && (usesSQL || kind != statementError) {
-			injectAtEachStep(e, kind)
+			injectAtEachStep(e, kind, prepare)
 		}
 	}
-	if e.runs == 0 && e.err == nil {
-		e.reportGap(gapNoWrapper)
+}
+
+// cancelInHandler cancels the context of one delivery in each run, either before its handler
+// starts or at a step. It then redelivers the message, unless the handler's result settled it.
+func cancelInHandler(e *explorer) {
+	e.skipAfterFailure()
+	script := func(r *run, i int) {
+		c := r.consumeUpTo(i)
+		d := r.newDelivery(c, r.log[i])
+		if r.fault == nil {
+			d.interrupt(" before the handler starts")
+		} else {
+			r.fault.target = d
+			c.arm(r.fault)
+		}
+		d.start()
+		if !r.await(d) {
+			return
+		}
+		c.disarm()
+		r.settledDespiteFault = d.settled()
+		r.consume(c, append(unsettled([]*delivery{d}), r.log[i+1:]...)...)
 	}
+	for i := range e.Messages {
+		e.runScript(func(r *run) { script(r, i) })
+	}
+	runAtEachStep(e, cancellation, script)
+	runAtEachStep(e, cancellationInFlight, script)
 }
 
 // startStalled starts a consumer, which handles the messages before index i. It then delivers
 // message i, and returns that delivery once its handler has stalled or returned. If loseLease
 // is true, the delivery loses its lease when it stalls.
 func (r *run) startStalled(i int, loseLease bool) *delivery {
-	c := r.startConsumer()
-	r.consume(c, r.log[:i]...)
+	c := r.consumeUpTo(i)
 	d := r.newDelivery(c, r.log[i])
 	if loseLease {
-		r.fault.losesLease = d
+		r.fault.target = d
 	}
 	c.arm(r.fault)
 	d.start()
@@ -111,9 +162,7 @@ func overlap(e *explorer) {
 	}
 	for i := range e.Messages {
 		e.runScript(func(r *run) {
-			c := r.startConsumer()
-			r.consume(c, r.log[:i]...)
-			d := r.newDelivery(c, r.log[i])
+			d := r.newDelivery(r.consumeUpTo(i), r.log[i])
 			d.leaseLost.Store(true)
 			d.start()
 			time.Sleep(time.Nanosecond) // in virtual time, until the handler blocks or returns

@@ -91,7 +91,7 @@ func (c *conn) run(ctx context.Context, statement string, apply func() (int64, e
 	}
 	// An injected stall must end when the statement or its transaction is cancelled. To cancel
 	// a transaction, database/sql needs the connection's lock, which the stalled call holds.
-	s := step{name: abbreviate(statement), cancelled: ctx.Done()}
+	s := step{name: abbreviate(statement), ctx: ctx, cancelled: ctx.Done()}
 	owner := c.dependency.consumerOf(ctx)
 	if c.tx != nil {
 		owner, s.txCancelled = c.tx.owner, c.tx.cancelled

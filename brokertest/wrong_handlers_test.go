@@ -288,6 +288,71 @@ var wrongHandlers = []shopHandler{
 			})
 		})
 	}},
+	{"cancellation counts as success", charged, stateless(func(ctx context.Context, s *shop, d *broker.Delivery) error {
+		return ignoreCancellation(s.charge(ctx, d.ID, d.ID))
+	})},
+	{"cancellation of a batch counts as success", charged, func(s *shop) broker.Handler {
+		return broker.BatchHandler(10, time.Second, func(ctx context.Context, ds []*broker.Delivery, errs []error) error {
+			for i, d := range ds {
+				errs[i] = ignoreCancellation(s.charge(ctx, d.ID, d.ID))
+			}
+			return nil
+		})
+	}},
+	{"nil if cancelled before the first call", ledgerRow, stateless(func(ctx context.Context, s *shop, d *broker.Delivery) error {
+		if ctx.Err() != nil {
+			return nil
+		}
+		return s.bookOnce(ctx, d)
+	})},
+	{"nil if cancelled between two calls", charged, stateless(func(ctx context.Context, s *shop, d *broker.Delivery) error {
+		if _, err := s.cache.get(ctx, "price"); err != nil {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(time.Second):
+			return s.charge(ctx, d.ID, d.ID)
+		}
+	})},
+	{"cancelled call counts as not applied", charged, stateless(func(ctx context.Context, s *shop, d *broker.Delivery) error {
+		err := s.charge(ctx, d.ID, d.ID)
+		if errors.Is(err, context.Canceled) {
+			return s.charge(context.WithoutCancel(ctx), d.ID, d.ID+"-shutdown")
+		}
+		return err
+	})},
+	{"failed marker counts as new", ledgerRow, stateless(func(ctx context.Context, s *shop, d *broker.Delivery) error {
+		return s.inTx(ctx, func(tx *sql.Tx) error {
+			if isNew, err := mark(ctx, tx, d.ID); err == nil && !isNew {
+				return nil
+			}
+			return book(ctx, tx, d.ID)
+		})
+	})},
+	{"idempotency key is random if the cache fails", charged, stateless(func(ctx context.Context, s *shop, d *broker.Delivery) error {
+		key := rand.Text()
+		if stored, err := s.cache.setNX(ctx, d.ID, key, week); ctx.Err() != nil {
+			return ctx.Err()
+		} else if err == nil && stored != "" {
+			key = stored
+		}
+		return s.charge(ctx, d.ID, key)
+	})},
+	{"idempotency key with today's date", charged, stateless(func(ctx context.Context, s *shop, d *broker.Delivery) error {
+		return s.charge(ctx, d.ID, d.ID+time.Now().Format(time.DateOnly))
+	})},
+	{"markers of the current month", ledgerRow, stateless(func(ctx context.Context, s *shop, d *broker.Delivery) error {
+		return s.once(ctx, time.Now().UTC().Format("2006-01 ")+d.ID, func(tx *sql.Tx) error { return book(ctx, tx, d.ID) })
+	})},
+}
+
+func ignoreCancellation(err error) error {
+	if errors.Is(err, context.Canceled) {
+		return nil
+	}
+	return err
 }
 
 func messageID(d *broker.Delivery) string { return d.ID }
