@@ -37,6 +37,8 @@ type checker struct {
 	drained            bool
 	result             Result
 	checked, publishes int
+	acks               int            // outcomes of acks
+	unexplained        int            // repeated deliveries that may be redeliveries or duplicates
 	skipped            map[string]int // events with an ID and an unchecked kind, by kind
 	keys               map[string][]*keyedMessage
 
@@ -64,6 +66,10 @@ func (c *checker) count(e *Event) bool {
 		c.result.Deliveries++
 	case Effect:
 		c.result.Effects++
+	case Outcome:
+		if e.Action == "Ack" {
+			c.acks++
+		}
 	}
 	if checked(e.Kind) {
 		c.checked++
@@ -72,6 +78,10 @@ func (c *checker) count(e *Event) bool {
 	}
 	return checked(e.Kind)
 }
+
+// lacksAcks reports whether the history has effects but no outcome of an ack. An application
+// writes such a history if a framework settles its messages.
+func (c *checker) lacksAcks() bool { return c.result.Effects > 0 && c.acks == 0 }
 
 // checkID runs the checks on c.events, which holds all events of one message ID.
 func (c *checker) checkID() {
@@ -149,6 +159,9 @@ func (c *checker) finish(allowSkipped bool) Result {
 	}
 	if !c.drained {
 		r.Undecided = append(r.Undecided, "the history is not marked as drained, so losses and gaps are not reported: the messages might arrive later")
+	}
+	if c.unexplained > 0 {
+		r.Undecided = append(r.Undecided, fmt.Sprintf("the history has no acks, so repeated deliveries without an attempt number are not reported as doubled: they may be redeliveries (deliveries: %d)", c.unexplained))
 	}
 	if c.publishes == 0 && c.checked > 0 {
 		r.Undecided = append(r.Undecided, "the history has no publishes, so deliveries are not compared with what was sent")

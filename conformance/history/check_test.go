@@ -167,7 +167,7 @@ func TestCheck(t *testing.T) {
 // TestCheckCounts: what isn't wrong is counted.
 func TestCheckCounts(t *testing.T) {
 	r := Check(script(true, "publish a\n receipt a Unknown\n publish b\n receipt b Stored\n publish c\n receipt c Unknown\n delivery a\n delivery b\n effect b"))
-	if r.Messages != 3 || r.Promised != 1 || r.Unknown != 2 || r.Recovered != 1 || r.Deliveries != 2 || r.Effects != 1 || r.String() != "no anomaly" {
+	if r.Messages != 3 || r.Promised != 1 || r.Unknown != 2 || r.Recovered != 1 || r.Deliveries != 2 || r.Effects != 1 || r.String() != "effect-missing 1" {
 		t.Errorf("%+v", r)
 	}
 	twice := Check(script(true, "publish a\n receipt a Stored\n publish b\n receipt b Stored"))

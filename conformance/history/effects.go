@@ -23,10 +23,32 @@ func (c *checker) checkEffects(copies []*messageEvents) {
 		c.addAnomaly(EffectTwice, t, effects, "applied %d times, at %s", n, c.formatTimes(effects))
 	case n == 0 && acked >= 0 && c.drained:
 		c.addAnomaly(EffectMissing, t, []int{acked}, "acked at %s, and no effect", c.formatTime(acked))
+	case n == 0 && c.drained && c.lacksAcks():
+		if last, found := c.lastUnrejectedDelivery(); found {
+			c.addAnomaly(EffectMissing, t, []int{last}, "delivered at %s, and no effect, Nack or DeadLetter follows", c.formatTime(last))
+		}
 	case n == 1 && acked >= 0 && acked < effects[0]:
 		c.addAnomaly(AckBeforeEffect, t, []int{acked, effects[0]}, "acked at %s, its effect at %s", c.formatTime(acked), c.formatTime(effects[0]))
 	}
 	if len(effects) > 0 && deliveries == 0 && c.result.Deliveries > 0 {
 		c.addAnomaly(EffectUnasked, copies[0], effects[:1], "applied at %s", c.formatTime(effects[0]))
 	}
+}
+
+// lastUnrejectedDelivery returns the last delivery of the current ID. found is false if there is
+// none, or if a rejection explains why the message has no effect. A DeadLetter is a rejection. So
+// is a Nack after the last delivery, because the broker's delivery limit may have removed the
+// message.
+func (c *checker) lastUnrejectedDelivery() (last int, found bool) {
+	for i := range c.events {
+		switch e := &c.events[i]; {
+		case e.Kind == Delivery:
+			last, found = i, true
+		case e.Action == "DeadLetter":
+			return 0, false
+		case e.Action == "Nack":
+			found = false
+		}
+	}
+	return last, found
 }

@@ -64,7 +64,11 @@ func (c *checker) checkDuplicates(t *messageEvents) {
 	}
 	var again []int
 	for n, i := range t.deliveries {
-		if n > 0 && c.events[i].Attempt <= 1 {
+		switch attempt := c.events[i].Attempt; {
+		case n == 0 || attempt > 1:
+		case attempt == 0 && c.lacksAcks():
+			c.unexplained++
+		default:
 			again = append(again, i)
 		}
 	}

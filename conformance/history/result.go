@@ -40,7 +40,7 @@ var meanings = map[Kind]string{
 	OutOfOrder:      "the message was first delivered after a later message with the same key",
 	Gap:             "later messages with the same key were delivered, but this one never was",
 	EffectTwice:     "the effect was applied more than once",
-	EffectMissing:   "the message was acked, but its effect was never applied",
+	EffectMissing:   "the message was consumed, but its effect was never applied",
 	EffectUnasked:   "an effect was applied for a message that was never delivered",
 	AckBeforeEffect: "the message was acked before its effect, so a crash in between would lose the effect",
 }
