@@ -56,8 +56,9 @@ func endpointOf(e localstack.Emulator, c *configfile.Config) endpoint {
 	}
 	switch e.Name() {
 	case localstack.SQSName:
+		region := cmp.Or(c.Region, "us-east-1") // boto3 reads only AWS_DEFAULT_REGION
 		end.Env = []envVariable{{"AWS_ENDPOINT_URL_SQS", "http://" + authority}, {"AWS_ENDPOINT_URL_SNS", "http://" + authority},
-			{"AWS_REGION", cmp.Or(c.Region, "us-east-1")}, {"AWS_ACCESS_KEY_ID", "local"}, {"AWS_SECRET_ACCESS_KEY", "local"}}
+			{"AWS_REGION", region}, {"AWS_ACCESS_KEY_ID", "local"}, {"AWS_SECRET_ACCESS_KEY", "local"}, {"AWS_DEFAULT_REGION", region}}
 	case localstack.PubSubName:
 		project := cmp.Or(c.Project, localstack.Project)
 		end.URL = strings.Replace(end.URL, authority+"/"+localstack.Project, authority+"/"+project, 1)
@@ -69,7 +70,9 @@ func endpointOf(e localstack.Emulator, c *configfile.Config) endpoint {
 		if !configured {
 			authority = "guest:guest@" + authority
 		}
-		end.Env = []envVariable{{"AMQP_URL", "amqp://" + authority + "/%2F"}, {"RABBITMQ_STREAM_URL", "rabbitmq-stream://" + authority + "/"}}
+		// Without a path, all clients use the virtual host "/". Spring Boot doesn't decode "/%2F",
+		// and the Java client reads "/" as an empty name.
+		end.Env = []envVariable{{"AMQP_URL", "amqp://" + authority}, {"RABBITMQ_STREAM_URL", "rabbitmq-stream://" + authority + "/"}}
 	case localstack.NATSName:
 		end.Env = []envVariable{{"NATS_URL", "nats://" + authority}}
 	case localstack.KafkaName:

@@ -66,7 +66,6 @@ def connect() -> tuple[BaseClient, sqlite3.Connection]:
     sqs = boto3.client(
         "sqs",
         endpoint_url=os.environ["AWS_ENDPOINT_URL_SQS"],
-        region_name=os.environ["AWS_REGION"],
         config=Config(retries={"mode": "legacy", "max_attempts": 5}, proxies={}),
     )
     return sqs, sqlite3.connect(os.environ.get("BILLING_DB", "billing.db"))

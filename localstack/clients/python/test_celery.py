@@ -44,7 +44,7 @@ def test_sqs(name: str) -> None:
 @pytest.mark.parametrize("queue_type", ["classic", "quorum"])
 def test_rabbitmq(name: str, queue_type: str) -> None:
     app = Celery(
-        broker="amqp://" + urlsplit(os.environ["AMQP_URL"]).netloc,
+        broker=os.environ["AMQP_URL"],
         broker_transport_options={"confirm_publish": True},
         task_default_queue_type=queue_type,
     )
