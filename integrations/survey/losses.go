@@ -19,7 +19,7 @@ var losses = []loss{
 	{
 		broker: "kafka", columns: []string{"Watermill", "gocloud"}, claims: []string{"consume.first-start"},
 		cause:  "With sarama's default, as with Kafka's own client, a new group starts at the end of the log. The messages remain in the topic, but the group skips them.",
-		remedy: "Set `Consumer.Offsets.Initial` to `sarama.OffsetOldest`.",
+		remedy: "Set `Consumer.Offsets.Initial` to `sarama.OffsetOldest`. Watermill's [getting-started example](https://github.com/ThreeDotsLabs/watermill/blob/master/_examples/pubsubs/kafka/main.go) does that, so a service that follows it doesn't have this loss.",
 	},
 	{
 		broker: "rabbitmq", columns: []string{"Watermill"}, claims: []string{"publish.broker-crash"},
