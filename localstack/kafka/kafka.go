@@ -56,6 +56,7 @@ func (k *Emulator) SetGroupConfigs(group string, configs map[string]string) erro
 		return err
 	}
 	defer k.core.Unlock()
+	k.backend.warnOfIgnoredGroupConfigs(group, configs)
 	k.backend.groups.Set(group, configs)
 	k.backend.cluster.SetGroupConfigs(group, withoutUnenforced(configs))
 	return nil
@@ -107,6 +108,7 @@ func open(ctx context.Context, b emulator.Backend, c *config.Kafka, groups *kafk
 	}
 	p := &kafkaproxy.Proxy{Faults: &e.Faults, Trace: &e.Tracer, Groups: groups, SASL: c.User != "", Brokers: e.Addresses}
 	p.Rewrite = responseRewriters(p.Topic)
+	p.EditBatches = restoreAppendTimeFlags
 	if err := e.Listen(proxy.Place{Network: c.Network, Host: c.Host, Advertise: c.AdvertisedHost}, c.ProxyPort, c.Brokers, dial, func(l *proxy.Link) { kafkaproxy.Serve(l, p) }); err != nil {
 		return nil, err
 	}

@@ -33,6 +33,8 @@ func Brokers(n int) Option {
 // If a client changes a config, its value overrides this option after a restart
 // too. The exceptions are auto.create.topics.enable (true) and num.partitions
 // (1), which only this option sets.
+//
+// The emulator logs a warning for a config that it doesn't apply.
 func Configs(configs map[string]string) Option {
 	return func(c *config.Kafka) { maps.Copy(c.Configs, configs) }
 }
@@ -42,8 +44,8 @@ func Configs(configs map[string]string) Option {
 // kinds survive a restart.
 //
 // In the emulator, share.record.lock.duration.ms and share.delivery.count.limit apply to all
-// groups, so set them with [Configs]. GroupConfigs ignores them. If a client sets them for a
-// group, the emulator ignores that too and logs a warning.
+// groups, so set them with [Configs]. If GroupConfigs or a client sets them for a group, the
+// emulator ignores that and logs a warning.
 func GroupConfigs(group string, configs map[string]string) Option {
 	return func(c *config.Kafka) {
 		if c.GroupConfigs[group] == nil {

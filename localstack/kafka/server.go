@@ -19,6 +19,7 @@ import (
 	"github.com/onceline/onceline/localstack/internal/config"
 	"github.com/onceline/onceline/localstack/internal/proxy"
 	kafkaproxy "github.com/onceline/onceline/localstack/internal/proxy/kafka"
+	"github.com/onceline/onceline/localstack/internal/warn"
 )
 
 // kfakeVersion returns the version of the kfake module. A test binary has no
@@ -51,6 +52,7 @@ type backend struct {
 	cluster   *kfake.Cluster
 	waiting   *waitingMembers
 	denyAdmin atomic.Bool
+	warnings  warn.Once
 
 	mu     sync.Mutex
 	inside []*proxy.PipeListener
@@ -91,7 +93,9 @@ func (b *backend) Start(ctx context.Context, dir string) error {
 		cluster.SetGroupConfigs(group, withoutUnenforced(configs))
 	}
 	dropUnenforced(cluster, c.Configs)
+	b.warnOfIgnoredConfigs(cluster)
 	validateTopics(cluster)
+	applyRecordRules(cluster)
 	ignoreFilterCase(cluster)
 	b.autoCreateTopics(cluster)
 	b.persistGroupDeletion(cluster)

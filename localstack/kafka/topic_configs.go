@@ -56,6 +56,15 @@ var topicSettings = []setting{
 	{"unclean.leader.election.enable", kmsg.ConfigTypeBoolean, "false", nil},
 }
 
+// topicSetting returns the topic config with that name.
+func topicSetting(name string) (_ setting, known bool) {
+	i := slices.IndexFunc(topicSettings, func(s setting) bool { return s.name == name })
+	if i < 0 {
+		return setting{}, false
+	}
+	return topicSettings[i], true
+}
+
 // Broker configs that this package applies, because kfake doesn't know them.
 var (
 	autoCreate    = setting{"auto.create.topics.enable", kmsg.ConfigTypeBoolean, "true", nil}
@@ -102,14 +111,14 @@ func (s setting) check(value string) error {
 
 // checkTopicConfig returns an error if Kafka would refuse to set the config.
 func checkTopicConfig(name string, value *string) error {
-	i := slices.IndexFunc(topicSettings, func(s setting) bool { return s.name == name })
+	s, known := topicSetting(name)
 	switch {
 	case strings.HasPrefix(name, "kfake."):
 		return nil
-	case i < 0:
+	case !known:
 		return fmt.Errorf("unknown topic config name: %s", name)
 	case value == nil:
 		return fmt.Errorf("null value for the topic config %s", name)
 	}
-	return topicSettings[i].check(*value)
+	return s.check(*value)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/onceline/onceline/localstack/clock"
 	"github.com/onceline/onceline/localstack/fault"
 	"github.com/onceline/onceline/localstack/internal/quota"
+	"github.com/onceline/onceline/localstack/internal/warn"
 )
 
 // Option is an option of New.
@@ -64,6 +65,8 @@ type Server struct {
 	faults  fault.Set
 	trace   func(string)
 	traceOn func() bool
+
+	warnings warn.Once
 
 	strict      bool // set by RefuseLateAcks
 	ignoreStale bool // set by IgnoreStaleAcks

@@ -69,6 +69,9 @@ func (s *Server) checkSubscriptionLocked(c *pb.Subscription) error {
 	case c.BigqueryConfig != nil || c.CloudStorageConfig != nil || len(c.MessageTransforms) > 0:
 		return status.Error(codes.Unimplemented, "the emulator does not support export subscriptions or message transforms")
 	}
+	if c.GetPushConfig().GetOidcToken() != nil {
+		s.warnings.Ignored("Pub/Sub", "push_config.oidc_token", c.Name)
+	}
 	if endpoint := c.GetPushConfig().GetPushEndpoint(); endpoint != "" {
 		if err := s.checkEndpoint(endpoint); err != nil {
 			return err

@@ -29,7 +29,7 @@ func (s *Server) CreateTopic(_ context.Context, r *pb.Topic) (*pb.Topic, error) 
 	if err := checkName("topics", r.Name); err != nil {
 		return nil, err
 	}
-	if err := checkTopic(r); err != nil {
+	if err := s.checkTopic(r); err != nil {
 		return nil, err
 	}
 	s.mu.Lock()
@@ -43,7 +43,14 @@ func (s *Server) CreateTopic(_ context.Context, r *pb.Topic) (*pb.Topic, error) 
 	return cfg, nil
 }
 
-func checkTopic(t *pb.Topic) error {
+// checkTopic validates a topic's configuration, and warns of the settings that have no effect.
+func (s *Server) checkTopic(t *pb.Topic) error {
+	if t.KmsKeyName != "" {
+		s.warnings.Ignored("Pub/Sub", "kms_key_name", t.Name)
+	}
+	if len(t.GetMessageStoragePolicy().GetAllowedPersistenceRegions()) > 0 {
+		s.warnings.Ignored("Pub/Sub", "message_storage_policy", t.Name)
+	}
 	switch {
 	case t.SchemaSettings != nil:
 		return status.Error(codes.Unimplemented, "the emulator does not support schemas")
@@ -84,7 +91,7 @@ func (s *Server) UpdateTopic(_ context.Context, r *pb.UpdateTopicRequest) (*pb.T
 			return nil, invalid("Invalid update_mask provided in the request: %q can't be updated", path)
 		}
 	}
-	if err := checkTopic(cfg); err != nil {
+	if err := s.checkTopic(cfg); err != nil {
 		return nil, err
 	}
 	t.cfg = cfg

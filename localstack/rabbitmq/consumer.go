@@ -166,6 +166,9 @@ func (ch *channel) consume(d *amqp.Decoder) *exception {
 func (c *consumer) readArgs(args amqp.Table) *exception {
 	c.timeout = c.q.consumerTimeout
 	for _, f := range args {
+		if c.q.stream && (f.Name == "x-stream-filter" || f.Name == "x-stream-match-unfiltered") {
+			c.ch.c.s.warnings.Ignored("RabbitMQ", f.Name, c.q.name)
+		}
 		if f.Name != "x-priority" && f.Name != "x-consumer-timeout" {
 			continue
 		}

@@ -49,6 +49,12 @@ func ReleaseOf(options ...Option) Release {
 	return s.release
 }
 
+// suggestV3 logs that the server has refused a request that [V3] would accept.
+func (s *Server) suggestV3(refused string, args ...any) {
+	s.warnings.Log("the RabbitMQ emulator refused "+refused+", as RabbitMQ 4.3 does by default; to allow it, "+
+		"put 'rabbitmq: {release: 3}' in the file of --config, or use rabbitmq.WithRelease(rabbitmq.V3)", args...)
+}
+
 // User is an account. It has all permissions until [Server.SetPermissions] limits them.
 type User struct {
 	Name     string
@@ -81,7 +87,7 @@ type settings struct {
 	timeout       time.Duration // consumer timeout
 	tick          time.Duration
 	maxMessage    int
-	transient     *bool
+	transient     *bool // nil leaves the choice to the release
 	heartbeat     uint16
 	frameMax      int
 	channelMax    uint16
@@ -153,6 +159,8 @@ func WithHeartbeat(d time.Duration) Option {
 
 const (
 	mib             = 1 << 20
+	maxMessageV3    = 128 * mib
+	maxMessageV4    = 16 * mib
 	defaultFrameMax = 128 << 10
 	defaultChannels = 2047
 )
@@ -166,14 +174,10 @@ func newSettings(options []Option) settings {
 		o(&s)
 	}
 	if s.maxMessage == 0 {
-		s.maxMessage = 16 * mib
+		s.maxMessage = maxMessageV4
 		if s.release == V3 {
-			s.maxMessage = 128 * mib
+			s.maxMessage = maxMessageV3
 		}
-	}
-	if s.transient == nil {
-		permit := s.release == V3
-		s.transient = &permit
 	}
 	if s.clock == nil {
 		s.clock, s.ownClock = clock.New(), true

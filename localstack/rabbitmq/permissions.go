@@ -100,7 +100,11 @@ func (ch *channel) requireForPassive(kind, name string) *exception {
 	if ch.c.s.release == V3 || ch.require(read, kind, name) == nil || ch.require(write, kind, name) == nil {
 		return nil
 	}
-	return ch.require(configure, kind, name)
+	e := ch.require(configure, kind, name)
+	if e != nil {
+		ch.c.s.suggestV3("a passive declaration by a user without a permission on the "+kind, kind, name, "user", ch.c.user)
+	}
+	return e
 }
 
 // requireForTarget checks the permissions for a new queue or exchange that

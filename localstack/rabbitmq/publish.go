@@ -142,6 +142,9 @@ func (ch *channel) finishPublish() *exception {
 // LoseResponse fault that drops the confirm and any return, or nil.
 func (ch *channel) acceptPublish(m *message, mandatory, immediate bool, size uint64, lost *fault.Injection) *exception {
 	if limit := uint64(ch.c.s.maxMessage); size > limit {
+		if ch.c.s.release == V4 && limit == maxMessageV4 && size <= maxMessageV3 {
+			ch.c.s.suggestV3("a message of more than 16 MiB", "bytes", size)
+		}
 		return refuse(amqp.PreconditionFailed, "message size %d is larger than configured max size %d", size, limit)
 	}
 	if immediate {

@@ -135,6 +135,9 @@ func (q *queue) readArg(name string, v any) (reason string) {
 		if reason == "" && n > 255 {
 			reason = fmt.Sprintf("{max_value_exceeded,%d}", n)
 		}
+		if reason == "" && n > maxLevel {
+			q.v.s.warnings.Ignored("RabbitMQ", fmt.Sprint("an x-max-priority above ", maxLevel), q.name)
+		}
 		q.priorities = int(min(n, maxLevel)) + 1
 	case "x-consumer-timeout":
 		q.consumerTimeout, reason = readIntArg(v, math.MaxInt64)
@@ -153,6 +156,8 @@ func (q *queue) readArg(name string, v any) (reason string) {
 		if q.dlxKey, q.hasDLXKey = v.(string); !q.hasDLXKey {
 			reason = "{unacceptable_type," + typeName(v) + "}"
 		}
+	case "x-delayed-retry-type", "x-consumer-disconnected-timeout":
+		q.v.s.warnings.Ignored("RabbitMQ", name, q.name)
 	case "x-overflow":
 		reason = q.readOverflow(v)
 	case "x-dead-letter-strategy":

@@ -148,7 +148,14 @@ func (q *queue) check(s *Server, kind any, durable bool) *exception {
 			return refuse(amqp.PreconditionFailed, "invalid property 'non-durable' for %s", q.errorName())
 		}
 	}
-	if !q.durable && q.owner == nil && !*s.transient {
+	permitsTransient := s.release == V3
+	if s.transient != nil {
+		permitsTransient = *s.transient
+	}
+	if !q.durable && q.owner == nil && !permitsTransient {
+		if s.transient == nil {
+			s.suggestV3("a queue that is neither durable nor exclusive", "queue", q.name)
+		}
 		return refuse(amqp.InternalError, "Feature `transient_nonexcl_queues` is deprecated.\nBy default, this feature is not permitted anymore.\nThe feature will be removed from a future major RabbitMQ version, regardless of the configuration; actual version to be determined.")
 	}
 	return nil

@@ -13,6 +13,7 @@ import (
 
 	"github.com/onceline/onceline/localstack/clock"
 	"github.com/onceline/onceline/localstack/fault"
+	"github.com/onceline/onceline/localstack/internal/warn"
 )
 
 // Server is an emulated RabbitMQ broker. All methods are safe for concurrent
@@ -23,6 +24,7 @@ import (
 // write.
 type Server struct {
 	settings
+	warnings warn.Once
 
 	mu      sync.Mutex
 	vhosts  map[string]*vhost

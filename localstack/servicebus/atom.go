@@ -224,6 +224,12 @@ func (s *Server) handleEntityLocked(r *atomRequest) atomResponse {
 	if err != nil {
 		return atomErrorFor(fmt.Errorf("%w: %v", ErrInvalid, err))
 	}
+	if p.megabytes() != defaultMegabytes {
+		s.warnings.Ignored("Service Bus", "MaxSizeInMegabytes", r.path)
+	}
+	if strings.TrimSpace(p.inert.access) != "" {
+		s.warnings.Ignored("Service Bus", "AuthorizationRules", r.path)
+	}
 	status := http.StatusCreated
 	switch {
 	case r.update && doc.Queue != nil && q != nil && q.parent == nil:

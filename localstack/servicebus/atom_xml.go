@@ -55,6 +55,9 @@ type inertSettings struct {
 	access    string // the authorization rules, as XML
 }
 
+// defaultMegabytes is the default of MaxSizeInMegabytes.
+const defaultMegabytes = 1024
+
 // properties converts the description to QueueProperties.
 func (d *description) properties() (QueueProperties, error) {
 	var p QueueProperties
@@ -96,7 +99,7 @@ func (d *description) properties() (QueueProperties, error) {
 	if d.MaxMessageSizeInKilobytes != nil {
 		p.MaxMessageSize = int(min(*d.MaxMessageSizeInKilobytes, 1<<20)) << 10
 	}
-	p.inert = inertSettings{megabytes: 1024, noBatches: d.EnableBatchedOperations != nil && !*d.EnableBatchedOperations, ordering: isTrue(d.SupportOrdering)}
+	p.inert = inertSettings{megabytes: defaultMegabytes, noBatches: d.EnableBatchedOperations != nil && !*d.EnableBatchedOperations, ordering: isTrue(d.SupportOrdering)}
 	if d.MaxSizeInMegabytes != nil {
 		p.inert.megabytes = *d.MaxSizeInMegabytes
 	}
@@ -240,7 +243,7 @@ func (w *xmlWriter) authorizationRules(p *QueueProperties) {
 // megabytes returns the MaxSizeInMegabytes to report.
 func (p *QueueProperties) megabytes() int64 {
 	if p.inert.megabytes <= 0 {
-		return 1024
+		return defaultMegabytes
 	}
 	return int64(p.inert.megabytes)
 }

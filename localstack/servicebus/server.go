@@ -12,6 +12,7 @@ import (
 	"github.com/onceline/onceline/localstack/clock"
 	"github.com/onceline/onceline/localstack/fault"
 	"github.com/onceline/onceline/localstack/internal/quota"
+	"github.com/onceline/onceline/localstack/internal/warn"
 	"github.com/onceline/onceline/localstack/servicebus/amqp"
 )
 
@@ -29,6 +30,8 @@ type Server struct {
 	tls     *tls.Config
 	http    *httpFront
 	work    sync.WaitGroup // counts the goroutines that accept or serve connections
+
+	warnings warn.Once
 
 	mu        sync.Mutex
 	queues    map[string]*queue // includes subscriptions and sub-queues; keyed by entityKey

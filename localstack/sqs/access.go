@@ -110,30 +110,61 @@ func matchesPattern(pattern, value string) bool {
 	return ok
 }
 
-// acceptsTopic reports whether the queue's policy lets the SNS topic with that
-// ARN send to it. It evaluates only Allow statements, and only the condition
-// aws:SourceArn.
-func (q *queue) acceptsTopic(topic string) bool {
+// policyStatements returns the statements of a policy. An invalid policy has none.
+func policyStatements(policy string) (statements []map[string]any) {
+	var p struct{ Statement any }
+	_ = json.Unmarshal([]byte(policy), &p)
+	for _, v := range asList(p.Statement) {
+		if s, ok := v.(map[string]any); ok {
+			statements = append(statements, s)
+		}
+	}
+	return statements
+}
+
+func hasDenyStatement(policy string) bool {
+	return slices.ContainsFunc(policyStatements(policy), func(s map[string]any) bool { return s["Effect"] == "Deny" })
+}
+
+// acceptsTopic reports whether the queue's policy lets the SNS topic with that ARN send to it.
+// A Deny statement counts only if it can be evaluated in full.
+func (q *queue) acceptsTopic(topic string) (allowed bool) {
 	if strings.HasSuffix(q.kmsKey, "alias/aws/sqs") {
 		return false
 	}
-	var p struct{ Statement any }
-	_ = json.Unmarshal([]byte(q.policy), &p) // without a valid policy there are no statements, so the topic is refused
+	for _, s := range policyStatements(q.policy) {
+		switch matches, certain := q.matchesDelivery(s, topic); {
+		case matches && certain && s["Effect"] == "Deny":
+			return false
+		case matches && s["Effect"] == "Allow":
+			allowed = true
+		}
+	}
+	return allowed
+}
+
+// matchesDelivery reports whether a policy statement covers the topic's deliveries to q. certain
+// is false if the statement has NotResource, or a condition other than a comparison of
+// aws:SourceArn. Those parts are not evaluated.
+func (q *queue) matchesDelivery(s map[string]any, topic string) (matches, certain bool) {
 	has := func(patterns any, value string) bool {
 		return slices.ContainsFunc(asList(patterns), func(p any) bool { return matchesPattern(fmt.Sprint(p), value) })
 	}
-	return slices.ContainsFunc(asList(p.Statement), func(v any) bool {
-		s, _ := v.(map[string]any)
-		principal, _ := s["Principal"].(map[string]any)
-		conditions, _ := s["Condition"].(map[string]any)
-		for _, c := range conditions {
-			if keys, _ := c.(map[string]any); keys["aws:SourceArn"] != nil && !has(keys["aws:SourceArn"], topic) {
-				return false
+	certain = s["NotResource"] == nil
+	conditions, _ := s["Condition"].(map[string]any)
+	for operator, c := range conditions {
+		keys, _ := c.(map[string]any)
+		for key, patterns := range keys {
+			if key != "aws:SourceArn" || operator == "Null" {
+				certain = false
+			} else if has(patterns, topic) == strings.Contains(operator, "Not") {
+				return false, true
 			}
 		}
-		return s["Effect"] == "Allow" && has(s["Action"], "sqs:SendMessage") && (s["Resource"] == nil || has(s["Resource"], q.arn)) &&
-			(s["Principal"] == "*" || principal["AWS"] == "*" || has(principal["Service"], "sns.amazonaws.com"))
-	})
+	}
+	principal, _ := s["Principal"].(map[string]any)
+	return has(s["Action"], "sqs:SendMessage") && (s["Resource"] == nil || has(s["Resource"], q.arn)) &&
+		(s["Principal"] == "*" || principal["AWS"] == "*" || has(principal["Service"], "sns.amazonaws.com")), certain
 }
 
 // asList returns a policy element as a slice. In JSON the element may be a single

@@ -15,6 +15,7 @@ import (
 
 	"github.com/onceline/onceline/localstack/clock"
 	"github.com/onceline/onceline/localstack/fault"
+	"github.com/onceline/onceline/localstack/internal/warn"
 )
 
 // Server is an SQS and SNS endpoint in memory. It is an [http.Handler], and [Server.Serve]
@@ -33,8 +34,9 @@ type Server struct {
 	quotas              bool
 	allowed             atomic.Pointer[[]string] // IAM actions; nil allows all
 
-	clock  *clock.Clock
-	faults fault.Set
+	clock    *clock.Clock
+	faults   fault.Set
+	warnings warn.Once
 
 	mu       sync.Mutex        // guards the queues, the topics and their contents
 	queues   map[string]*queue // keyed by ARN, as are topics and deleted
@@ -97,6 +99,9 @@ func CreationDelay(d time.Duration) Option { return func(s *Server) { s.creation
 // EnforceQueuePolicies makes a queue refuse an SNS topic's messages unless its policy lets
 // the topic send to it (SQS-F-604). A queue that is encrypted with alias/aws/sqs refuses them
 // too (SQS-F-709). By default every queue accepts them.
+//
+// Of a statement's conditions, only those on aws:SourceArn are evaluated. A Deny statement with
+// any other condition has no effect. Policies never apply to a client's own requests.
 func EnforceQueuePolicies() Option { return func(s *Server) { s.queuePolicies = true } }
 
 // New returns a Server without queues. Close is needed only if Serve was called

@@ -129,12 +129,17 @@ func (s *Server) setAttributeLocked(q *queue, set *settings, a pair, creating bo
 			return badAttribute(a.key, "")
 		}
 		set.policy, set.statements = a.value, parseStatements(a.value)
+		if hasDenyStatement(a.value) {
+			s.warnings.Ignored("SQS", "Deny in a queue's policy for the requests of clients", q.name)
+		}
 	case "RedrivePolicy":
 		return s.setRedriveLocked(q, set, a.value)
 	case "RedriveAllowPolicy":
 		return set.setAllow(a.value)
 	case "KmsMasterKeyId":
-		set.kmsKey = a.value
+		if set.kmsKey = a.value; a.value != "" {
+			s.warnings.Ignored("SQS", "encryption with a queue's KmsMasterKeyId", q.name)
+		}
 	case "SqsManagedSseEnabled":
 		if !isBool {
 			return badAttribute(a.key, "")

@@ -92,7 +92,15 @@ func (t *topic) set(name, value string) *apiError {
 		valid, value = valid && t.fifo, strings.ToLower(value)
 	case "FifoThroughputScope":
 		valid = t.fifo && (value == "Topic" || value == "MessageGroup")
-	case "DisplayName", "Policy", "DeliveryPolicy", "KmsMasterKeyId", "SignatureVersion", "TracingConfig": // stored, without effect
+	case "Policy":
+		if hasDenyStatement(value) {
+			t.server.warnings.Ignored("SNS", "Deny in a topic's policy", t.arn)
+		}
+	case "KmsMasterKeyId":
+		if value != "" {
+			t.server.warnings.Ignored("SNS", "encryption with a topic's KmsMasterKeyId", t.arn)
+		}
+	case "DisplayName", "DeliveryPolicy", "SignatureVersion", "TracingConfig": // stored, without effect
 	default:
 		valid = strings.Contains(name, "Feedback") // delivery log settings are also stored without effect
 	}

@@ -46,4 +46,4 @@ nats:
         - {name: billing, ack_wait: 30s, max_deliver: 5}
 kafka:
   topics:
-    - {name: orders, partitions: 3, configs: {cleanup.policy: compact}}
+    - {name: orders, partitions: 3, configs: {retention.ms: 86400000}}

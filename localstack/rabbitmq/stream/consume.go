@@ -42,6 +42,9 @@ func (c *conn) decodeSubscribe(f *frame) requestAction {
 		if code != codeOK {
 			return false
 		}
+		if _, filtered := props["filter.0"]; filtered {
+			c.server.warnings.Ignored("RabbitMQ", "a stream subscription's filter", name)
+		}
 		sub := &subscription{conn: c, id: id, stream: s, name: props["name"], start: start, credit: int(credit)}
 		c.subs[id] = sub
 		c.order = append(c.order, sub)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/onceline/onceline/localstack/clock"
 	"github.com/onceline/onceline/localstack/fault"
+	"github.com/onceline/onceline/localstack/internal/warn"
 )
 
 // Server is an emulated broker node with its streams. Create it with [New]. All
@@ -18,6 +19,8 @@ type Server struct {
 	opts   options
 	clock  *clock.Clock
 	faults fault.Set
+
+	warnings warn.Once
 
 	generation atomic.Uint64 // counts created and deleted streams
 

@@ -214,6 +214,28 @@ func decodeKafkaResponse(frame []byte, key, version int16) kmsg.Response {
 	return resp
 }
 
+// editFetchedBatches calls EditBatches for each partition of a fetch response. The decoded
+// response shares the bytes of its batches with frame.
+func (k *Proxy) editFetchedBatches(frame []byte, o openRequest) {
+	if k.EditBatches == nil {
+		return
+	}
+	switch resp := decodeKafkaResponse(frame, o.key, o.version).(type) {
+	case *kmsg.FetchResponse:
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				k.EditBatches(p.RecordBatches)
+			}
+		}
+	case *kmsg.ShareFetchResponse:
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				k.EditBatches(p.Records)
+			}
+		}
+	}
+}
+
 // namesEntity reports whether a request or response refers to an entity: any
 // string in it equals the name, or any topic ID resolves to it. It doesn't
 // inspect record batches.

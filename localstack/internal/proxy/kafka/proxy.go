@@ -37,6 +37,9 @@ type Proxy struct {
 	// Rewrite maps an API key to a function that modifies the broker's
 	// responses for that API.
 	Rewrite map[kmsg.Key]func(kmsg.Request, kmsg.Response)
+	// EditBatches, if set, modifies in place the record batches of each partition
+	// in a Fetch or ShareFetch response.
+	EditBatches func(batches []byte)
 
 	topics   sync.Map // [16]byte → string, learned from responses
 	progress groupProgress
@@ -313,6 +316,8 @@ func (k *kafkaLink) handleResponse(b []byte) (int, proxy.Action) {
 	switch open.key {
 	case keyMetadata, keyCreateTopics, keyAlterConfigs:
 		k.recordResponse(frame, open)
+	case keyFetch, keyShareFetch:
+		k.editFetchedBatches(frame, open)
 	}
 	if rewrite := k.Rewrite[kmsg.Key(open.key)]; rewrite != nil && open.request != nil {
 		if resp := decodeKafkaResponse(frame, open.key, open.version); resp != nil {
