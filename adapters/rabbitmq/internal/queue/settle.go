@@ -254,7 +254,7 @@ func (s *settleCall) writeFrames(ctx context.Context) {
 	if alive {
 		defer c.senders.Release(1)
 	}
-	c.s.socket.cork()
+	offset := c.s.socket.cork()
 	var err error
 	for _, st := range s.steps {
 		op := &s.ops[st.op]
@@ -291,6 +291,8 @@ func (s *settleCall) writeFrames(ctx context.Context) {
 	if e := c.s.socket.uncork(); err == nil {
 		err = e
 	}
+	// If no byte was sent, the broker requeues the messages when the connection ends.
+	unsent := err != nil && (neverSent(err) || c.s.socket.failedBefore(offset))
 	for _, i := range s.sent {
 		what := s.ops[i].Settlement
 		switch {
@@ -298,7 +300,7 @@ func (s *settleCall) writeFrames(ctx context.Context) {
 			what.Outcome.State = broker.Sent
 			s.delivery(i).unblockKeyLocked()
 			s.delivery(i).d.Body = nil // its batch stays in memory while any other delivery is unsettled
-		case neverSent(err):
+		case unsent:
 			what.Outcome = s.r.leaseLostOutcome(what)
 		default:
 			what.Outcome = broker.Outcome{Err: broker.Errorf(broker.ErrUnknownOutcome, err, "%s %q on %s", what.Action, what.Delivery.ID, s.r.queue)}

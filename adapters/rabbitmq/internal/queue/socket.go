@@ -31,6 +31,7 @@ type socket struct {
 	mu       sync.Mutex
 	corks    int
 	buf      []byte
+	sent     int64     // the number of bytes that the network connection has accepted
 	deadline time.Time // the write deadline that is set on the socket
 	err      error     // first write error; the socket is then closed
 }
@@ -69,14 +70,27 @@ func (w *socket) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// cork buffers writes until uncork is called. Calls may nest.
-func (w *socket) cork() {
+// cork buffers writes until uncork is called. Calls may nest. It returns the
+// offset that the next byte will have in the outgoing stream.
+func (w *socket) cork() (offset int64) {
 	if w == nil {
-		return // the application owns the connection
+		return 0 // the application owns the connection
 	}
 	w.mu.Lock()
+	defer w.mu.Unlock()
 	w.corks++
-	w.mu.Unlock()
+	return w.sent + int64(len(w.buf))
+}
+
+// failedBefore reports whether the socket has failed without sending the byte at
+// offset, or any later byte.
+func (w *socket) failedBefore(offset int64) bool {
+	if w == nil {
+		return false
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.err != nil && w.sent <= offset
 }
 
 // gather yields to other goroutines, so that they can add their writes to the
@@ -129,7 +143,9 @@ func (w *socket) writeLocked(p []byte) error {
 			return w.failLocked(err)
 		}
 	}
-	if _, err := w.Conn.Write(p); err != nil {
+	n, err := w.Conn.Write(p)
+	w.sent += int64(n)
+	if err != nil {
 		return w.failLocked(err)
 	}
 	return nil
