@@ -101,10 +101,18 @@ func (t *Tracker) Abandon(msgs []broker.Message, await func()) {
 }
 
 // Wait blocks until no abandoned request can overtake one of msgs. A retry doesn't wait for
-// its own earlier attempt. If ctx ends first, the error is broker.ErrUnavailable.
+// its own earlier attempt, if it repeats all of that attempt's messages of the key. If ctx ends
+// first, the error is broker.ErrUnavailable.
 func (t *Tracker) Wait(ctx context.Context, msgs []broker.Message) error {
+	if t.count.Load() == 0 {
+		return nil
+	}
+	sending := make(map[string]bool, len(msgs))
+	for i := range msgs {
+		sending[msgs[i].ID] = true
+	}
 	for i := 0; i < len(msgs) && t.count.Load() > 0; {
-		ended := t.blocker(&msgs[i])
+		ended := t.blocker(&msgs[i], sending)
 		if ended == nil {
 			i++
 			continue
@@ -122,11 +130,18 @@ func (t *Tracker) Wait(ctx context.Context, msgs []broker.Message) error {
 
 // blocker finds an abandoned request that m must wait for. It returns a channel
 // that is closed when that request ends, or nil if there is no such request.
-func (t *Tracker) blocker(m *broker.Message) <-chan struct{} {
+// sending has the IDs of m's batch.
+func (t *Tracker) blocker(m *broker.Message, sending map[string]bool) <-chan struct{} {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	var attempts []chan struct{} // the abandoned requests that contain m
 	for _, a := range t.byKey[m.Key] {
-		if a.id != m.ID {
+		if a.id == m.ID {
+			attempts = append(attempts, a.ended)
+		}
+	}
+	for _, a := range t.byKey[m.Key] {
+		if !sending[a.id] || !slices.Contains(attempts, a.ended) {
 			return a.ended
 		}
 	}

@@ -47,6 +47,29 @@ func TestOnlyLaterMessagesOfTheKeyWait(t *testing.T) {
 	}
 }
 
+func TestRetryOfABatchWaitsUnlessItRepeatsTheWholeRequest(t *testing.T) {
+	a, b, c := broker.Message{ID: "a", Key: "key"}, broker.Message{ID: "b", Key: "key"}, broker.Message{ID: "c", Key: "key"}
+	for name, retry := range map[string]struct {
+		msgs []broker.Message
+		wait time.Duration
+	}{
+		"the same batch":      {[]broker.Message{a, b}, 0},
+		"only its last":       {[]broker.Message{b}, time.Second},
+		"and a later message": {[]broker.Message{a, b, c}, time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				tracker, begun := transfer.NewTracker(), time.Now()
+				tracker.Abandon([]broker.Message{a, b}, func() { time.Sleep(time.Second) })
+				if err := tracker.Wait(t.Context(), retry.msgs); err != nil || time.Since(begun) != retry.wait {
+					t.Errorf("waited %s, want %s: %v", time.Since(begun), retry.wait, err)
+				}
+				time.Sleep(time.Second) // let the abandoned request end
+			})
+		})
+	}
+}
+
 func TestWaitEndsWithItsContext(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		tracker, cancelled := abandon(t)
