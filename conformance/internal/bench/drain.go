@@ -44,7 +44,7 @@ func (b *Bench) Drain(ctx context.Context, p broker.Publisher, r broker.Receiver
 		limit += b.Target.Session
 	}
 	deadline, seen := time.Now().Add(limit), map[string]bool{}
-	attempts := firstAttempts{}
+	attempts := FirstAttempts{}
 	for {
 		within := time.Until(deadline)
 		switch {
@@ -79,7 +79,7 @@ func (b *Bench) Drain(ctx context.Context, p broker.Publisher, r broker.Receiver
 				continue
 			}
 			others++
-			if !attempts.redelivered(&ds[i]) {
+			if !attempts.Redelivered(&ds[i]) {
 				each(&ds[i])
 			}
 		}
@@ -96,12 +96,13 @@ type storedMessage struct {
 	position broker.Position
 }
 
-// firstAttempts holds the attempt number with which each stored message first arrived.
-type firstAttempts map[storedMessage]int
+// FirstAttempts holds the attempt number with which each stored message first arrived. A probe
+// that counts stored copies uses it to skip redeliveries.
+type FirstAttempts map[storedMessage]int
 
-// redelivered records d, and reports whether its message has already arrived with another attempt
+// Redelivered records d, and reports whether its message has already arrived with another attempt
 // number. Without a position, a redelivery can't be told from a copy, so it returns false.
-func (a firstAttempts) redelivered(d *broker.Delivery) bool {
+func (a FirstAttempts) Redelivered(d *broker.Delivery) bool {
 	if d.Position == (broker.Position{}) {
 		return false
 	}

@@ -28,6 +28,7 @@ type pipelineBench struct {
 	out    bench.Endpoints  // the pipeline's output entity
 	sent   []broker.Message // the input so far
 	seen   map[string][]string
+	first  bench.FirstAttempts // of the outputs
 }
 
 // The defaults of Pipeline.Interval, Steps and Away, for probes that don't test them. They are
@@ -46,7 +47,7 @@ const finishTimeout = 40 * time.Second
 // broker, or from another one if crossBroker is true. If no pipeline can run, it marks the
 // claims as not verifiable and returns nil.
 func newPipelineBench(ctx context.Context, b *bench.Bench, crossBroker bool, claims ...boundary.Claim) (*pipelineBench, error) {
-	p := &pipelineBench{Bench: b, seen: map[string][]string{}}
+	p := &pipelineBench{Bench: b, seen: map[string][]string{}, first: bench.FirstAttempts{}}
 	why := "the target has no store for checkpoints"
 	for _, s := range b.Target.Stores {
 		if s.Kind == target.Checkpoints {
@@ -342,8 +343,11 @@ func (p *pipelineBench) missing() (ids []string) {
 	return ids
 }
 
+// recordOutput records a stored output. It ignores a redelivery of one.
 func (p *pipelineBench) recordOutput(d *broker.Delivery) {
-	p.seen[d.ID] = append(p.seen[d.ID], string(d.Body))
+	if !p.first.Redelivered(d) {
+		p.seen[d.ID] = append(p.seen[d.ID], string(d.Body))
+	}
 }
 
 // judgeOutputs returns Lost, Twice or Once for the pipeline's outputs, and a description. A loss

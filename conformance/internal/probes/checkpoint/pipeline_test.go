@@ -8,6 +8,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/boundary"
+	"github.com/onceline/onceline/conformance/internal/bench"
 	"github.com/onceline/onceline/conformance/target"
 )
 
@@ -30,6 +31,18 @@ func TestMultiplicity(t *testing.T) {
 		p := &pipelineBench{sent: []broker.Message{{ID: "a"}, {ID: "b"}, {ID: "c"}}, seen: c.seen}
 		if got, why := p.judgeOutputs(); got != c.want || !strings.Contains(why, c.says) {
 			t.Errorf("%v: %s: %s", c.seen, got, why)
+		}
+	}
+}
+
+func TestRedeliveredOutputIsNotCountedAsASecondCopy(t *testing.T) {
+	for offset, want := range map[uint64]boundary.Answer{7: boundary.Once, 8: boundary.Twice} {
+		m := broker.Message{ID: "a", Body: []byte("1")}
+		p := &pipelineBench{sent: []broker.Message{m}, seen: map[string][]string{}, first: bench.FirstAttempts{}}
+		p.recordOutput(&broker.Delivery{Message: m, Position: broker.Position{Offset: 7}, Attempt: broker.Attempt{Number: 1}})
+		p.recordOutput(&broker.Delivery{Message: m, Position: broker.Position{Offset: offset}, Attempt: broker.Attempt{Number: 2}})
+		if got, why := p.judgeOutputs(); got != want {
+			t.Errorf("second delivery at offset %d: %s, want %s: %s", offset, got, want, why)
 		}
 	}
 }

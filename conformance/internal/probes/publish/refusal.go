@@ -329,7 +329,7 @@ func probeBackpressure(ctx context.Context, b *bench.Bench) error {
 	if b.Instance.Fill == nil {
 		n, err = b.CountCopies(ctx, e, m)
 	} else {
-		n, err = countDeliveries(ctx, b, e.Rcv, m.ID)
+		n, err = countWithoutSentinel(ctx, b, e.Rcv, m.ID)
 	}
 	if err != nil {
 		return err
@@ -388,10 +388,10 @@ func publishUntilPushedBack(ctx context.Context, b *bench.Bench, e bench.Endpoin
 // More than two may be needed, because a broker may enforce its limit slightly late.
 const maxFillMessages = 100
 
-// countDeliveries drains r and returns how often message id was delivered. Unlike Bench.Copies it
-// publishes no sentinel message, so it works on a full topic.
-func countDeliveries(ctx context.Context, b *bench.Bench, r broker.Receiver, id string) (n int, err error) {
-	within := 2 * b.Patience()
+// countWithoutSentinel drains r and returns the number of stored copies of message id. Unlike
+// Bench.Copies it publishes no sentinel message, so it works on a full topic.
+func countWithoutSentinel(ctx context.Context, b *bench.Bench, r broker.Receiver, id string) (n int, err error) {
+	within, attempts := 2*b.Patience(), bench.FirstAttempts{}
 	for {
 		ds, err := b.Receive(ctx, r, 64, within)
 		if err != nil || len(ds) == 0 {
@@ -401,7 +401,7 @@ func countDeliveries(ctx context.Context, b *bench.Bench, r broker.Receiver, id 
 			return n, err
 		}
 		for i := range ds {
-			if ds[i].ID == id {
+			if ds[i].ID == id && !attempts.Redelivered(&ds[i]) {
 				n++
 			}
 		}

@@ -46,11 +46,11 @@ func probePartialRoute(ctx context.Context, b *bench.Bench) error {
 		return err
 	}
 	m, r := publishUntilFailure(ctx, b, e.Pub)
-	others, err := countDeliveries(ctx, b, e.Rcv, m.ID)
+	others, err := countWithoutSentinel(ctx, b, e.Rcv, m.ID)
 	if err != nil {
 		return err
 	}
-	inFull, err := countDeliveries(ctx, b, full, m.ID)
+	inFull, err := countWithoutSentinel(ctx, b, full, m.ID)
 	if err != nil {
 		return err
 	}
@@ -123,11 +123,11 @@ func retryAfterDrain(ctx context.Context, b *bench.Bench, e bench.Endpoints, ful
 			break
 		}
 	}
-	inFull, err := countDeliveries(ctx, b, full, m.ID)
+	inFull, err := countWithoutSentinel(ctx, b, full, m.ID)
 	if err != nil {
 		return err
 	}
-	others, err := countDeliveries(ctx, b, e.Rcv, m.ID)
+	others, err := countWithoutSentinel(ctx, b, e.Rcv, m.ID)
 	if err != nil {
 		return err
 	}
