@@ -89,7 +89,9 @@ func runClaim(ctx context.Context, l Library, c claim) Result {
 
 func newExperiment(l Library, e localstack.Managed, name string) *experiment {
 	entity := broker.Entity{Topic: "orders", Group: "billing"}
-	url, connect := e.URL(), l.connect
+	// The emulator accepts any key. With a key, no client looks for Azure's default credential.
+	url := strings.Replace(e.URL(), "servicebus://", "servicebus://RootManageSharedAccessKey:none@", 1)
+	connect := l.connect
 	if connect == nil {
 		connect = broker.Open
 	}

@@ -78,7 +78,8 @@ func orderedEntity(name string) broker.Entity {
 // loopbackInstance returns a conformance.Instance that connects to the emulator e over
 // loopback TCP. query is added to the emulator's URL.
 func loopbackInstance(e localstack.Emulator, query string) *conformance.Instance {
-	url := appendQuery(e.URL(), query)
+	// The emulator accepts any key. With a key, no client looks for Azure's default credential.
+	url := strings.Replace(appendQuery(e.URL(), query), "servicebus://", "servicebus://RootManageSharedAccessKey:none@", 1)
 	i := &conformance.Instance{
 		Open:     func(ctx context.Context) (broker.Conn, error) { return broker.Open(ctx, url) },
 		URL:      url,
