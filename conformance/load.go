@@ -38,7 +38,7 @@ type loadLimiter struct {
 }
 
 func newLoadLimiter(cpus int) *loadLimiter {
-	return &loadLimiter{minimum: make(chan struct{}, 4*cpus), idle: make(chan struct{}), heavy: make(chan struct{}, max(1, cpus/2))}
+	return &loadLimiter{minimum: make(chan struct{}, 4*cpus), idle: make(chan struct{}), heavy: make(chan struct{}, cpus/2+1)}
 }
 
 // watch measures how long a runnable goroutine waits for a CPU, until ctx ends.

@@ -46,17 +46,17 @@ var claimOrder = strings.Fields(`
 // probeOrder is the order in which probes start. The slowest come first, which shortens a
 // parallel run. A probe that is not listed starts last.
 var probeOrder = strings.Fields(`
-	dead-letter-remove dead-letter-list
-	txn-crash txn-zombie txn-commit txn-timeout txn checkpoint-recovery checkpoint-loss
-	cross-broker checkpoint-visibility zombie exactly-once crash final zombie-settle
-	before-redelivery rebalance settle-durable settle-on-its-way after-reconnect
-	settle-again stale vendor-stale durable broker-restart network window expiry
-	settle-lost-response partial-route cancel nack-delay attempt dead-letter order
-	effect-crash settle-answer lost-response new-producer after-consume concurrent batch
-	scope window-anchor lost-request after-purge ways other-topic ids after-max reconnect
-	order-redelivery head-of-line dead-letter-content dead-letter-largest order-close
-	recreated-topic close prefetch body verdict replay redelivered lease extend
-	lease-default lease-max nack push replicated settle-replicated retry-horizon
-	publish-order publish-cancel backpressure unroutable oversize missing-entity
-	unauthorized documented
+	final dead-letter-remove dead-letter-list network settle-on-its-way exactly-once
+	checkpoint-loss cross-broker checkpoint-recovery expiry publish-order reconnect
+	vendor-stale settle-durable before-redelivery order-attempts settle-again replay-since
+	partial-route after-max txn-crash txn-zombie txn-commit txn-timeout txn
+	checkpoint-visibility zombie crash zombie-settle rebalance after-reconnect stale durable
+	broker-restart window settle-lost-response cancel nack-delay attempt dead-letter order
+	effect-crash groups least-privilege properties quota credential-renewal membership
+	settle-answer lost-response new-producer after-consume concurrent batch scope
+	window-anchor lost-request after-purge ways other-topic ids order-redelivery
+	head-of-line dead-letter-content dead-letter-largest order-close recreated-topic close
+	prefetch body verdict replay redelivered lease extend lease-default lease-max nack push
+	replicated settle-replicated retry-horizon publish-cancel backpressure unroutable
+	oversize missing-entity unauthorized documented
 `)

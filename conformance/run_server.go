@@ -66,6 +66,14 @@ func runServer(ctx context.Context, ts []*Target, probes []Probe, o Options) []r
 		for _, c := range runs {
 			switch need := p.Needs.BarrierNeed(); {
 			case c.shared == nil:
+			case !c.disturbs(p) && p.Needs.Has(NeedQuiet):
+				// A heavy probe waits long for its turn, so it takes no slot until then.
+				all.Go(func() {
+					defer o.load.admit(p.Needs)()
+					slots <- struct{}{}
+					defer func() { <-slots }()
+					c.runAndRecord(ctx, p, nil)
+				})
 			case !c.disturbs(p):
 				slots <- struct{}{}
 				all.Go(func() {

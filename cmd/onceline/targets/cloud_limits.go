@@ -67,6 +67,9 @@ type expiringHook = func(context.Context) (*conformance.Instance, func() error, 
 // expiringSQS returns the implementation of Instance.Expiring for SQS. The
 // client uses the temporary credentials of an assumed role. To expire them, the
 // emulator's clock is advanced, so the client still considers them valid.
+//
+// The adapter keeps the real clock. If it saw the jump, it would drop the message
+// of an open poll as expired, and the redelivery would take a whole lease.
 func expiringSQS(query string) expiringHook {
 	return func(ctx context.Context) (*conformance.Instance, func() error, error) {
 		e, err := startSNS(ctx)
@@ -77,7 +80,7 @@ func expiringSQS(query string) expiringHook {
 		endpoint, client := aws.String("http://"+e.Address()), &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 		issuer := sts.New(sts.Options{Region: region, BaseEndpoint: endpoint, HTTPClient: client,
 			Credentials: credentials.NewStaticCredentialsProvider(knownName, knownSecret, "")})
-		options := []sqs.Option{sqs.Clock(e)}
+		var options []sqs.Option
 		if strings.Contains(query, "fanout=sns") {
 			options = append(options, sqs.FanOutSNS(nil))
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/onceline/onceline/broker"
@@ -83,7 +84,9 @@ func probeExactlyOnce(ctx context.Context, b *bench.Bench) error {
 	b.History.Add(report.Producer, "soak", "", "%d messages in batches of %d; %d responses will be dropped on each hop, at %v and %v", n, batch, onceFaults, s.lose[onPublish], s.lose[onSettle])
 	ms := s.Messages(n)
 	for from := 0; from < len(ms); from += batch {
-		if err := s.publishUntilConfirmed(ctx, e.Pub, ms[from:min(from+batch, len(ms))], s.takeScheduledDrop(onPublish, from)); err != nil {
+		part := ms[from:min(from+batch, len(ms))]
+		s.changeKeyAfterLoss(part)
+		if err := s.publishUntilConfirmed(ctx, e.Pub, part, s.takeScheduledDrop(onPublish, from)); err != nil {
 			return err
 		}
 	}
@@ -91,6 +94,17 @@ func probeExactlyOnce(ctx context.Context, b *bench.Bench) error {
 		return err
 	}
 	return s.judge()
+}
+
+// changeKeyAfterLoss gives ms a key that no dropped publish response has affected, if they have
+// a key. To keep a key's order, an adapter may hold its later messages for seconds while it waits
+// for the dropped response. publish.order.key tests that wait.
+func (s *exactlyOnceRun) changeKeyAfterLoss(ms []broker.Message) {
+	if lost := s.losses[onPublish]; lost > 0 && s.Target.Key != "" {
+		for i := range ms {
+			ms[i].Key = s.Target.Key + strconv.Itoa(lost)
+		}
+	}
 }
 
 // takeScheduledDrop reports whether the next response on a hop should be dropped, and if so
