@@ -20,6 +20,10 @@ func newVerify() *cobra.Command {
 adapter declares. Print a summary of where exactly-once ends, and write a report with the evidence.
 An answer that is weaker or stronger than declared fails the run. Nothing needs to be installed.
 
+--quick prints the same summary table sooner. It tests only the claims behind that table, and no
+mutants or databases. deliver.exactly-once gets the same faults, but 2,000 messages instead of
+10,000. The report is marked as partial. --quick can't be combined with --claim or --soak.
+
 Other things to test:
 
   --local    Also real servers and third-party emulators: Kafka, RabbitMQ, NATS clusters, Google's
@@ -37,7 +41,8 @@ Exit codes: 0 every answer matches its declaration or a known emulator deviation
 differs, or a mutant survived; 2 a wrong command line; 3 a target is unreachable, a probe failed
 to run, the machine is too busy, the run was interrupted, or nothing could be tested. A missing
 server is not a failure.`,
-		Example: `  onceline verify
+		Example: `  onceline verify --quick
+  onceline verify
   onceline verify --broker nats --matrix
   onceline verify --broker nats --claim 'publish.dedup.*' -v
   onceline verify --target nats://127.0.0.1:4222
@@ -60,6 +65,7 @@ server is not a failure.`,
 	flags.StringSliceVar(&f.Brokers, "broker", nil, "test only targets or brokers that match these globs (default all embedded ones)")
 	flags.StringSliceVar(&f.Without, "without", nil, "skip the claims of targets or brokers that match these globs")
 	flags.StringSliceVar(&f.Claims, "claim", nil, "test only claims that match these globs, such as 'publish.*' (default all)")
+	flags.BoolVar(&f.Quick, "quick", false, "test only the claims behind the summary table")
 	flags.BoolVar(&f.Local, "local", false, "also start and test real servers on this machine")
 	flags.BoolVar(&f.Embedded, "embedded", true, "with --local: also test the embedded brokers and the mutants")
 	flags.BoolVar(&f.Soak, "soak", false, "load-test three-node clusters while nodes fail")

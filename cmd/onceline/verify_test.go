@@ -61,12 +61,47 @@ func TestVerifyPrintsAnswersAndWritesReportFiles(t *testing.T) {
 	}
 }
 
+func TestQuickVerifyFillsTheSummaryAndReportsThatItIsPartial(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	stdout, stderr, code := onceline(t.Context(), "verify", "--quick", "--broker", "memory", "--seed", "5", "--out", dir)
+	if code != 0 || !strings.Contains(stdout, "Partial run") || strings.Contains(stdout, "not tested") {
+		t.Fatalf("exit %d: %s%s", code, stdout, stderr)
+	}
+	for name, want := range map[string][]string{
+		"index.html":  {"Partial run"},
+		"report.md":   {"Partial run"},
+		"report.json": {`"quick": true`, `"mutants": []`, `"onceline verify --quick --broker memory --seed 5"`},
+	} {
+		text, err := os.ReadFile(filepath.Join(dir, name))
+		for _, part := range want {
+			if !strings.Contains(string(text), part) {
+				t.Errorf("%s lacks %s: %v", name, part, err)
+			}
+		}
+	}
+}
+
+func TestQuickVerifyRejectsFlagsThatSelectOtherTests(t *testing.T) {
+	t.Parallel()
+	for _, flag := range []string{"--claim=settle.answer", "--soak"} {
+		_, stderr, code := onceline(t.Context(), "verify", "--quick", "--out", t.TempDir(), flag)
+		if code != report.ExitUsage || !strings.Contains(stderr, "--quick") {
+			t.Errorf("%s: exit %d: %s", flag, code, stderr)
+		}
+	}
+}
+
 func TestVerifyPrintsTheReportAsJSON(t *testing.T) {
 	t.Parallel()
 	stdout, _, code := onceline(t.Context(), "verify", "--broker", "memory", "--claim", "publish.dedup.*", "--json", "--out", t.TempDir())
 	r, err := report.ReadJSON(strings.NewReader(stdout))
 	if err != nil || code != 0 {
 		t.Fatalf("exit %d: %v", code, err)
+	}
+	// Earlier releases refuse an unknown field, so only --quick may write this one.
+	if strings.Contains(stdout, `"quick"`) {
+		t.Error("the report has the field quick")
 	}
 	if len(r.Targets[0].Findings) != r.Summary.Equal || len(r.Mutants) != 0 {
 		t.Errorf("%+v", r.Summary)

@@ -175,8 +175,16 @@ func orDash(s string) string {
 	return s
 }
 
-// headline is the run's result in one sentence.
+// headline returns the run's result, preceded by a warning if the run was partial.
 func (s Summary) headline() string {
+	if s.Quick {
+		return "Partial run: only the claims behind the summary table. " + s.result()
+	}
+	return s.result()
+}
+
+// result returns the run's result in one sentence.
+func (s Summary) result() string {
 	var parts []string
 	add := func(n int, one, many string) {
 		switch {

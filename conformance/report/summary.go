@@ -47,6 +47,10 @@ type Summary struct {
 	// Interrupted is true if the run was cancelled before it finished. The code that runs
 	// the suite sets it, and [Report.Summarise] keeps it.
 	Interrupted bool `json:"interrupted"`
+	// Quick is true if the run was partial, because it tested only the claims behind the
+	// summary table, as "onceline verify --quick" does. The code that runs the suite sets it,
+	// and [Report.Summarise] keeps it.
+	Quick bool `json:"quick,omitempty"`
 	// Exit is the run's exit code; see [ExitEqual] and the constants after it.
 	Exit int `json:"exit"`
 }
@@ -73,7 +77,7 @@ func (s Summary) Count(v Verdict) int {
 }
 
 // Summarise computes r.Coverage and r.Summary from the targets, soaks and mutants, and
-// returns the summary. It keeps Interrupted. Exit is the first of these that applies:
+// returns the summary. It keeps Interrupted and Quick. Exit is the first of these that applies:
 //   - [ExitDifference]: a finding or soak is weaker or stronger than declared, a mutant
 //     survived, or a database lost a committed write.
 //   - [ExitUnknown]: a target was unreachable, a probe or database check failed, a soak
@@ -81,7 +85,7 @@ func (s Summary) Count(v Verdict) int {
 //     that tested nothing also gets this code, because it proves nothing.
 //   - [ExitEqual].
 func (r *Report) Summarise() Summary {
-	s := Summary{Targets: len(r.Targets), Mutants: len(r.Mutants), Interrupted: r.Summary.Interrupted}
+	s := Summary{Targets: len(r.Targets), Mutants: len(r.Mutants), Interrupted: r.Summary.Interrupted, Quick: r.Summary.Quick}
 	claims := map[string]bool{}
 	for i := range r.Targets {
 		t := &r.Targets[i]

@@ -181,7 +181,7 @@ func (f *Options) repeatCommand(seed uint64) string {
 	for _, flag := range []struct {
 		given bool
 		name  string
-	}{{f.Local, "local"}, {f.Soak, "soak"}, {f.Compose, "compose"}} {
+	}{{f.Quick, "quick"}, {f.Local, "local"}, {f.Soak, "soak"}, {f.Compose, "compose"}} {
 		if flag.given {
 			s += " --" + flag.name
 		}

@@ -26,7 +26,7 @@ type Options struct {
 	Without               []string
 	Out, Disturbance      string
 	Local, Soak, Compose  bool
-	Embedded              bool
+	Embedded, Quick       bool
 	Costs                 bool
 	JSON, Matrix, Verbose bool
 	Seed                  uint64
@@ -40,6 +40,9 @@ func (f *Options) Run(ctx context.Context, stdout, stderr io.Writer) error {
 	if f.Timeout <= 0 || f.Parallel <= 0 || f.Servers <= 0 {
 		return fmt.Errorf("--timeout, --parallel and --servers must be above zero")
 	}
+	if err := f.checkQuick(); err != nil {
+		return err
+	}
 	var progress *progress
 	step := func(target, step string) { progress.step(target, step) }
 	ts, err := f.targets(step)
@@ -48,6 +51,9 @@ func (f *Options) Run(ctx context.Context, stdout, stderr io.Writer) error {
 	}
 	if ts, err = excludeTargets(ts, f.Without); err != nil {
 		return err
+	}
+	if f.Quick {
+		limitMessages(ts)
 	}
 	cs, err := f.clusters(step)
 	if err != nil {
@@ -75,7 +81,7 @@ func (f *Options) Run(ctx context.Context, stdout, stderr io.Writer) error {
 	r.Seconds = time.Since(started).Seconds()
 	r.Command = f.repeatCommand(r.Seed)
 	r.Facts = citedFacts(r)
-	r.Summary.Interrupted = ctx.Err() != nil
+	r.Summary.Interrupted, r.Summary.Quick = ctx.Err() != nil, f.Quick
 	summarise(r, undecided)
 	err = f.show(stdout, stderr, r)
 	if tooBusy(r, undecided) {
@@ -107,7 +113,7 @@ func tooBusy(r *report.Report, undecided error) bool {
 // database checks and the mutants. undecided lists the mutants whose probe
 // failed to run. The results of the other mutants are in the report.
 func (f *Options) measure(ctx context.Context, ts []conformance.Target, cs []conformance.Cluster, p *progress) (r *report.Report, undecided, err error) {
-	o := conformance.Options{Claims: f.Claims, Seed: f.Seed, Timeout: f.Timeout, Parallel: f.Parallel,
+	o := conformance.Options{Claims: f.claims(), Seed: f.Seed, Timeout: f.Timeout, Parallel: f.Parallel,
 		ExcuseOverload: true, Toolkit: f.Version, Progress: p.finding}
 	// Embedded targets all run at once. Real servers need more memory, so at most
 	// f.Servers of them run at a time.
@@ -135,13 +141,13 @@ func (f *Options) measure(ctx context.Context, ts []conformance.Target, cs []con
 			p.step(target, disturbance+": "+step)
 		}})
 	}
-	if !f.isFullRun() && len(f.Brokers) == 0 || len(f.Claims) > 0 || len(embedded) == 0 || ctx.Err() != nil {
+	if !f.isFullRun() && len(f.Brokers) == 0 || len(o.Claims) > 0 || len(embedded) == 0 || ctx.Err() != nil {
 		return r, nil, nil
 	}
 	p.phase("mutants")
 	// Mutants test the suite and not a broker, so they run only on the in-memory
-	// adapter.
-	o.Servers = 0
+	// adapter. Each has its own broker and mostly waits, so many can run at once.
+	o.Servers, o.Parallel = 0, 4*f.Parallel
 	trials, err := conformance.RunMutants(ctx, targets.Memory(), conformance.Mutants(), o, nil)
 	if err != nil {
 		return nil, nil, err
@@ -159,7 +165,7 @@ func (f *Options) measure(ctx context.Context, ts []conformance.Target, cs []con
 
 // isFullRun reports whether the flags select a complete run.
 func (f *Options) isFullRun() bool {
-	return len(f.Claims) == 0 && len(f.URLs) == 0 && len(f.Brokers) == 0 && !f.Compose
+	return !f.Quick && len(f.Claims) == 0 && len(f.URLs) == 0 && len(f.Brokers) == 0 && !f.Compose
 }
 
 // citedFacts returns the facts that the findings cite.
