@@ -14,7 +14,7 @@ import (
 )
 
 var kafkaSystem = system{
-	name: localstack.KafkaName, title: "Kafka", url: "kafka://%s", messages: 200_000, partitions: 4,
+	name: localstack.KafkaName, title: "Kafka", url: "kafka://%s", messages: 800_000, partitions: 4,
 	start: func(ctx context.Context) (localstack.Emulator, error) {
 		// StartKafkaServer limits the JVM to its fast C1 compiler. That suits a
 		// short run, because the optimizing compiler would compete for the CPU with

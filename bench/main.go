@@ -125,7 +125,7 @@ func parseFlags() (s settings, err error) {
 	flag.IntVar(&s.size, "size", 256, "body size in bytes, 16 to 16384")
 	flag.IntVar(&s.messages, "messages", 0, "messages per measurement (default: by broker and body size)")
 	flag.IntVar(&s.rounds, "rounds", 1, "measurements per contender; the table shows their median")
-	flag.DurationVar(&s.limit, "time", time.Second, "longest timed part of a measurement")
+	flag.DurationVar(&s.limit, "time", 2*time.Second, "longest timed part of a measurement")
 	flag.Parse()
 	switch {
 	case flag.NArg() > 0:

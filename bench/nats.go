@@ -13,7 +13,7 @@ import (
 )
 
 var natsSystem = system{
-	name: localstack.NATSName, title: "NATS", url: "nats://%s", messages: 40_000,
+	name: localstack.NATSName, title: "NATS", url: "nats://%s", messages: 160_000,
 	parallelKeys: func(t *trial) { t.entity.Partitions = 128 },
 	start:        func(ctx context.Context) (localstack.Emulator, error) { return natsserver.Start(ctx) },
 	peers: []contender{

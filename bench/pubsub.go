@@ -19,7 +19,7 @@ import (
 const project = "bench"
 
 var pubsubSystem = system{
-	name: localstack.PubSubName, title: "Pub/Sub", url: "pubsub://%s/" + project, messages: 50_000,
+	name: localstack.PubSubName, title: "Pub/Sub", url: "pubsub://%s/" + project, messages: 160_000,
 	start: func(ctx context.Context) (localstack.Emulator, error) { return localstack.StartPubSub(ctx) },
 	peers: []contender{
 		{name: "SDK", open: pubsubOpen, consume: pubsubConsume},

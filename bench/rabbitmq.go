@@ -16,7 +16,7 @@ import (
 
 // Every contender publishes persistent messages to a fanout exchange with one quorum queue.
 var rabbitSystem = system{
-	name: localstack.RabbitMQName, title: "RabbitMQ", url: "amqp://guest:guest@%s/", messages: 12_000,
+	name: localstack.RabbitMQName, title: "RabbitMQ", url: "amqp://guest:guest@%s/", messages: 100_000,
 	parallelKeys: func(t *trial) { t.url += "?ordered-window=256" },
 	start:        func(ctx context.Context) (localstack.Emulator, error) { return servers.StartRabbitMQServer(ctx) },
 	peers: []contender{

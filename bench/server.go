@@ -22,7 +22,7 @@ type system struct {
 	name, title string
 	start       func(context.Context) (localstack.Emulator, error)
 	url         string // for broker.Open, with %s for the address
-	messages    int    // the number of 256-byte messages: about a second's work for the fastest client
+	messages    int    // the number of 256-byte messages: one to two seconds' work for the fastest client
 	partitions  int
 	peers       []contender
 	// parallelKeys changes a trial's settings so that an ordered consumer group

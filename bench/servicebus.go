@@ -13,7 +13,7 @@ import (
 )
 
 var serviceBusSystem = system{
-	name: localstack.ServiceBusName, title: "Service Bus", url: "servicebus://bench:bench@%s", messages: 20_000,
+	name: localstack.ServiceBusName, title: "Service Bus", url: "servicebus://bench:bench@%s", messages: 100_000,
 	start: func(ctx context.Context) (localstack.Emulator, error) { return localstack.StartServiceBus(ctx) },
 	peers: []contender{
 		{name: "SDK", open: serviceBusOpen, batch: 32, consume: serviceBusConsume},

@@ -23,6 +23,7 @@ const (
 	window      = 2048                 // unacked deliveries of a peer: the most that Consume takes by default
 	pace        = 5 * time.Millisecond // between the messages of the latency row
 	stallLimit  = 30 * time.Second
+	warmUpShare = 5 // one in this many messages is not timed
 	numberWidth = 8 // a body begins with the message's number, in hexadecimal
 )
 
@@ -210,7 +211,7 @@ func (t *trial) measurePublish(ctx context.Context, c contender) (float64, error
 	}
 	batch := max(c.batch, 1)
 	goroutines := (publishers + batch/2) / batch
-	warm, err := t.publish(ctx, send, 0, t.count/10, goroutines, batch, time.Now().Add(t.limit/2))
+	warm, err := t.publish(ctx, send, 0, t.count/warmUpShare, goroutines, batch, time.Now().Add(t.limit/2))
 	if err != nil {
 		return 0, err
 	}
@@ -244,7 +245,7 @@ func (t *trial) measureReceive(ctx context.Context, c contender) (value float64,
 		if err := t.awaitAll(ctx, 1); err != nil {
 			return err
 		}
-		from := t.await(ctx, t.count/10, t.limit/2)
+		from := t.await(ctx, t.count/warmUpShare, t.limit/2)
 		to := t.await(ctx, t.count, t.limit)
 		elapsed := to.at.Sub(from.at)
 		if t.metric == busyShare {
@@ -298,7 +299,7 @@ func (t *trial) measureLatency(ctx context.Context, c contender) (float64, error
 		return 0, err
 	}
 	var millis []float64
-	for n := t.count / 10; n < t.count; n++ {
+	for n := t.count / warmUpShare; n < t.count; n++ {
 		millis = append(millis, t.arrived[n].Sub(sent[n]).Seconds()*1000)
 	}
 	return median(millis), nil
