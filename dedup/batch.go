@@ -133,7 +133,7 @@ func (p *batchState[T]) apply(ctx context.Context, from, end int) {
 			p.reused, err = p.in.claim(ctx, tx, p.sorted, p.aliases, p.claims)
 			return err
 		}
-		err = transact(ctx, p.in.driver, p.in.o.Timeout, claim, func(tx T) error {
+		err = transact(ctx, &t, p.in.driver, claim, func(tx T) error {
 			if t.own && t.attempt < t.o.Attempts && p.held(own) {
 				return errOwn
 			}
@@ -151,7 +151,7 @@ func (p *batchState[T]) apply(ctx context.Context, from, end int) {
 			p.applyEachAlone(ctx, from, end)
 			return
 		case ran && ctx.Err() == nil:
-			p.set(from, Failed, fmt.Errorf("dedup: the store refused the transaction: %w", err))
+			p.set(from, Failed, effectError(p.failed[from], fmt.Errorf("dedup: the store refused the transaction: %w", err), p.in.driver))
 			return
 		default:
 			p.unknown(from, end, withContextCause(ctx, err))
@@ -165,10 +165,16 @@ func (p *batchState[T]) apply(ctx context.Context, from, end int) {
 	p.unknown(from, end, withContextCause(ctx, t.finalError(err)))
 }
 
-// applyEachAlone applies each message in its own transaction.
+// applyEachAlone applies each message in its own transaction. A message whose effect has exceeded a
+// deadline fails at once. MySQL keeps its marker locked until the statement ends, so a second
+// attempt would be InFlight, and the failure would never count.
 func (p *batchState[T]) applyEachAlone(ctx context.Context, from, end int) {
 	for i := from; i < end; i++ {
-		p.apply(ctx, i, i+1)
+		if exceededDeadline(p.failed[i]) {
+			p.set(i, Failed, p.failed[i])
+		} else {
+			p.apply(ctx, i, i+1)
+		}
 	}
 }
 
@@ -329,6 +335,10 @@ const (
 	carefulTransactions = 16
 )
 
+// errInterrupted ends a transaction that an effect's deadline has broken. It doesn't wrap the
+// effect's error, which must not become the result of another message.
+var errInterrupted = fmt.Errorf("dedup: an interrupted statement has ended the transaction: %w", context.DeadlineExceeded)
+
 // EachSaved turns an effect for one message into [Effects]. It sets savepoints as
 // [Options].SavepointEvery describes. If an effect fails, it rolls back to the last savepoint and
 // reruns the other effects that the rollback undid. Pass [Batch].Lanes as lanes.
@@ -354,6 +364,9 @@ func EachSaved[T any](in *Inbox[T], lanes []string, effect func(ctx context.Cont
 					}
 				}
 				if err := in.driver.Restore(ctx, tx); err != nil {
+					if exceededDeadline(failed[fresh[at]]) {
+						return errInterrupted
+					}
 					return err
 				}
 				HoldBack(lanes, fresh, failed)

@@ -157,7 +157,7 @@ func (in *Inbox[T]) once(ctx context.Context, k Key, t trying, effect func(ctx c
 			_, err := in.claim(ctx, tx, markers[:], am, claims[:])
 			return err
 		}
-		err = transact(claimfirst.Promise(ctx), in.driver, in.o.Timeout, claim, func(tx T) error {
+		err = transact(claimfirst.Promise(ctx), &t, in.driver, claim, func(tx T) error {
 			if claims[0] != Fresh {
 				return errUnchanged
 			}

@@ -250,7 +250,7 @@ func (p *Position[T]) advance(ctx context.Context, at Partition, prev int64, off
 		var bad error // the error of the first effect that failed
 		reached := offsets[end-1]
 		move := func(ctx context.Context, tx T) error { return p.move(ctx, tx, at, prev, offsets[end-1]) }
-		err = transact(ctx, p.driver, p.in.o.Timeout, move, func(tx T) error {
+		err = transact(ctx, &t, p.driver, move, func(tx T) error {
 			reached, bad = offsets[end-1], nil
 			clear(failed)
 			ran = true
@@ -294,6 +294,8 @@ func (p *Position[T]) advance(ctx context.Context, at Partition, prev int64, off
 				prev, err = p.advance(ctx, at, prev, offsets, i, i+1, effects, failed)
 			}
 			return prev, err
+		case ran && ctx.Err() == nil:
+			return prev, effectError(failed[from], err, p.driver)
 		default:
 			return prev, withContextCause(ctx, err)
 		}

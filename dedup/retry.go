@@ -38,11 +38,20 @@ func withStoreTimeout(ctx context.Context, timeout time.Duration, f func(ctx con
 	return err
 }
 
-// transact calls first and then rest in one transaction of d. first runs the store's own
-// statement, and rest runs the effects. timeout limits the wait for the transaction and for
-// first, but not for rest.
-func transact[T any](ctx context.Context, d Driver[T], timeout time.Duration, first func(ctx context.Context, tx T) error, rest func(tx T) error) error {
-	return withStoreTimeout(ctx, timeout, func(ctx context.Context, responded func()) error {
+// suspiciousLosses is how many attempts must lose their connection during an effect before
+// [transact] blames the effect.
+const suspiciousLosses = 3
+
+// transact makes one attempt of t. It calls first and then rest in one transaction of d. first runs
+// the store's own statement, and rest runs the effects. Options.Timeout limits the wait for the
+// transaction and for first, but not for rest.
+//
+// A driver interrupts a statement by closing the connection, which the store reports as ErrLost.
+// transact returns an error that isn't retried if an effect is the cause.
+func transact[T any](ctx context.Context, t *trying, d Driver[T], first func(ctx context.Context, tx T) error, rest func(tx T) error) error {
+	ran := false
+	var failure error
+	err := withStoreTimeout(ctx, t.o.Timeout, func(ctx context.Context, responded func()) error {
 		return d.Transact(ctx, func(tx T) error {
 			if err := first(ctx, tx); err != nil {
 				return err
@@ -51,9 +60,37 @@ func transact[T any](ctx context.Context, d Driver[T], timeout time.Duration, fi
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			return rest(tx)
+			ran, failure = true, rest(tx)
+			return failure
 		})
 	})
+	switch {
+	case !ran, !errors.Is(err, ErrLost), errors.Is(failure, ErrLost), ctx.Err() != nil:
+		return err
+	case exceededDeadline(failure):
+		return failure
+	}
+	// The effect may have ignored or replaced the error of its deadline. If the store were at
+	// fault, it would hardly accept the first statement of each of these attempts.
+	if t.losses++; t.attempt >= t.o.Attempts && t.losses >= suspiciousLosses {
+		return fmt.Errorf("dedup: the connection ended during the effect in %d attempts; check the effect's deadlines and the store's timeouts: %v", t.losses, err)
+	}
+	return err
+}
+
+// exceededDeadline reports whether an effect's error is that of a deadline. If the context that
+// the effect was given has not ended, the effect has set that deadline itself.
+func exceededDeadline(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, ErrLost)
+}
+
+// effectError returns the error for the only message of a transaction that has failed permanently
+// with err. That is failure, the effect's own error, unless it is nil or blames the store.
+func effectError(failure, err error, d interface{ Fault(error) Fault }) error {
+	if failure == nil || errors.Is(failure, ErrLost) || d.Fault(failure) != Permanent {
+		return err
+	}
+	return failure
 }
 
 // trying is the retry state of one transaction or store request.
@@ -62,6 +99,7 @@ type trying struct {
 	o         *Options
 	stats     *counters
 	attempt   int
+	losses    int       // the attempts that lost their connection after the effects had begun
 	until     time.Time // if not zero, attempts continue beyond Options.Attempts until then
 	ambiguous bool      // an earlier attempt may have been committed
 	own       bool      // the server may still be running an earlier attempt

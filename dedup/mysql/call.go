@@ -1,6 +1,12 @@
 package mysql
 
-import "github.com/onceline/onceline/dedup/internal/sqltx"
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/onceline/onceline/dedup/internal/sqltx"
+)
 
 // calls has the methods of [dedup.CallDriver].
 type calls = sqltx.Calls
@@ -11,7 +17,9 @@ func (s *Store) newCalls() *calls {
 		Text:   func(text string) any { return []byte(text) },
 		Check:  checkNames,
 		Exists: func(err error) bool { return number(err) == duplicateKey }, // this error rolls back only the statement
-		Expire: "DELETE FROM onceline_call WHERE consumer = ? AND state IN (2, 4) AND changed < ? LIMIT ?", Chunk: chunk,
+		Expire: func(ctx context.Context, consumer string, before time.Time) (int64, error) {
+			return s.deleteWhere(ctx, "onceline_call", fmt.Sprintf("consumer = x'%x' AND state IN (2, 4) AND changed < %d", consumer, before.UnixMicro()), "")
+		},
 		Transact: s.Transact,
 	})
 }

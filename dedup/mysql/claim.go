@@ -12,6 +12,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/dedup/internal/claimfirst"
 	"github.com/onceline/onceline/dedup/internal/sqltx"
 )
 
@@ -81,6 +82,9 @@ func claimError(err error) error {
 // that lock doesn't see the marker, no other transaction is inserting it, and the insert never
 // waits.
 func (s *Store) claim(ctx context.Context, tx *sql.Tx, table string, markers []dedup.Marker, claims []dedup.Claim) error {
+	if len(markers) == 1 && table == plainTable && claimfirst.Promised(ctx) {
+		return s.claimOne(ctx, tx, markers, claims)
+	}
 	slots, err := s.slots(ctx, tx, markers)
 	if err != nil {
 		return err
@@ -103,10 +107,7 @@ func (s *Store) claim(ctx context.Context, tx *sql.Tx, table string, markers []d
 	}
 	var query []byte
 	if table == plainTable {
-		seen := "unix_timestamp()"
-		if s.o.Now != nil {
-			seen = strconv.FormatInt(s.o.Now().Unix(), 10)
-		}
+		seen := s.seen()
 		query = list([]byte("INSERT INTO onceline_marker (marker, seen) VALUES "), fresh, func(b []byte, m dedup.Marker) []byte {
 			return append(append(append(literal(append(b, '('), m), ','), seen...), ')')
 		})
@@ -117,6 +118,33 @@ func (s *Store) claim(ctx context.Context, tx *sql.Tx, table string, markers []d
 	}
 	_, err = tx.ExecContext(ctx, string(query))
 	return err
+}
+
+// claimOne is claim for one marker without a time, in a transaction that the store has begun. It
+// takes the lock and inserts the marker in one statement, which saves two round trips.
+func (s *Store) claimOne(ctx context.Context, tx *sql.Tx, markers []dedup.Marker, claims []dedup.Claim) error {
+	result, err := tx.ExecContext(ctx, fmt.Sprintf("INSERT INTO onceline_marker (marker, seen) SELECT %s, %s FROM onceline_slot WHERE slot = %d FOR UPDATE SKIP LOCKED",
+		literal(nil, markers[0]), s.seen(), slot(markers[0])))
+	if number(err) == duplicateKey { // this error rolls back only the statement
+		claims[0] = dedup.Seen
+		return nil
+	} else if err != nil {
+		return err
+	}
+	if n, err := result.RowsAffected(); err != nil || n == 1 {
+		claims[0] = dedup.Fresh
+		return err
+	}
+	claims[0] = dedup.Held
+	return s.there(ctx, tx, plainTable, markers, claims)
+}
+
+// seen returns the SQL expression for the time at which a marker is written.
+func (s *Store) seen() string {
+	if s.o.Now != nil {
+		return strconv.FormatInt(s.o.Now().Unix(), 10)
+	}
+	return "unix_timestamp()"
 }
 
 // slots locks the markers' rows in onceline_slot without waiting, and returns the sorted
@@ -182,11 +210,7 @@ func (s *Store) Release(ctx context.Context, tx *sql.Tx, markers []dedup.Marker)
 		timed++
 	}
 	for table, part := range map[string][]dedup.Marker{plainTable: markers[:timed], timedTable: markers[timed:]} {
-		if len(part) == 0 {
-			continue
-		}
-		query := list([]byte("DELETE FROM "+table+" WHERE marker IN ("), part, literal)
-		if _, err := tx.ExecContext(ctx, string(append(query, ')'))); err != nil {
+		if _, err := deleteByKey(ctx, tx, table, part, "TRUE"); err != nil {
 			return fmt.Errorf("dedup/mysql: release: %w", err)
 		}
 	}

@@ -12,9 +12,6 @@ import (
 	"github.com/onceline/onceline/dedup/internal/schema"
 )
 
-// chunk is how many markers one transaction deletes. The limit keeps effects from waiting long.
-const chunk = 2000
-
 // Expire deletes the markers that have expired, and returns how many. If several stores share
 // the database, the longest Options.Window among them applies. A marker's age counts from its
 // Key.At, or else from when it was written. From then on, a message whose Key.At is older than
@@ -47,36 +44,21 @@ func (s *Store) Expire(ctx context.Context) (int64, error) {
 	}
 	before := now.Add(-window)
 	floor := string(literal(nil, dedup.MinuteMarker(before)))
-	var total int64
-	for _, query := range []string{
-		"DELETE FROM onceline_marker_timed WHERE marker < " + floor + " ORDER BY marker LIMIT " + strconv.Itoa(chunk),
-		"DELETE FROM onceline_marker WHERE seen < " + strconv.FormatInt(max(before.Unix(), 0), 10) + " ORDER BY seen, marker LIMIT " + strconv.Itoa(chunk),
-	} {
-		for busy := 0; ; {
-			var n int64
-			err := s.Transact(ctx, func(tx *sql.Tx) error {
-				// Raise onceline_floor before deleting the markers below it. Claim then
-				// reports their messages as Outside, and doesn't apply them again.
-				if _, err := tx.ExecContext(ctx, "UPDATE onceline_floor SET marker = "+floor+" WHERE marker < "+floor); err != nil {
-					return err
-				}
-				result, err := tx.ExecContext(ctx, query)
-				if err == nil {
-					n, err = result.RowsAffected()
-				}
-				return err
-			})
-			if err != nil && s.Fault(err) == dedup.Busy && busy < 10 {
-				busy++ // a concurrent claim locked an expired marker
-				continue
-			}
-			if err != nil {
-				return total, fmt.Errorf("dedup/mysql: expire: %w", err)
-			}
-			if total += n; n < chunk {
-				break
-			}
-		}
+	// Raise onceline_floor before deleting the markers below it. Claim then reports their messages
+	// as Outside, and doesn't apply them again.
+	if err := s.Transact(ctx, func(tx *sql.Tx) error {
+		_, err := tx.ExecContext(ctx, "UPDATE onceline_floor SET marker = "+floor+" WHERE marker < "+floor)
+		return err
+	}); err != nil {
+		return 0, fmt.Errorf("dedup/mysql: expire: %w", err)
 	}
-	return total, nil
+	timed, err := s.deleteWhere(ctx, timedTable, "marker < "+floor, "ORDER BY marker")
+	var plain int64
+	if err == nil {
+		plain, err = s.deleteWhere(ctx, plainTable, "seen < "+strconv.FormatInt(max(before.Unix(), 0), 10), "ORDER BY seen, marker")
+	}
+	if err != nil {
+		err = fmt.Errorf("dedup/mysql: expire: %w", err)
+	}
+	return timed + plain, err
 }

@@ -38,12 +38,12 @@ type Options struct {
 	LockTimeout time.Duration
 	// StatementTimeout limits each statement. Zero means 30 s. An effect that exceeds it is Failed,
 	// so its message is dead-lettered in the end. MySQL limits only reads. A statement that exceeds
-	// the driver's readTimeout before this timeout looks like a lost connection. Its message gets
-	// the outcome Unknown, and is redelivered without counting an attempt.
+	// the driver's readTimeout before this timeout looks like a lost connection. While the server
+	// finishes it, its message is redelivered without counting an attempt.
 	StatementTimeout time.Duration
-	// IdleTimeout limits the time between two statements of a transaction, in whole seconds. After
-	// it the server ends the session, which unlocks the markers of a frozen or disconnected
-	// consumer. Zero means a minute.
+	// IdleTimeout limits the time between two statements of a transaction, and how long the client
+	// may stop reading a result, in whole seconds. After it the server ends the session, which
+	// unlocks the markers of a frozen or disconnected consumer. Zero means a minute.
 	IdleTimeout time.Duration
 	// Waive names the settings whose value Verify doesn't check: innodb_doublewrite,
 	// innodb_flush_log_at_trx_commit or sync_binlog. Use it only where the provider's storage makes
@@ -115,16 +115,12 @@ func New(ctx context.Context, db *sql.DB, o Options) (*Store, error) {
 	s.calls = s.newCalls()
 	settings, restore := s.settings()
 	s.engine = sqltx.Engine{
-		DB: db, Options: &sql.TxOptions{Isolation: sql.LevelReadCommitted}, CommitTimeout: commitTimeout,
+		DB: db, Before: settings, CommitTimeout: commitTimeout,
 		Refused: refused, Dead: func(error) bool { return true }, Ended: restore,
 		ReadOnly: func(err error) bool { return readOnly[number(err)] },
 		Begun: func(ctx context.Context, tx *sql.Tx) error {
-			for _, query := range []string{settings, "SAVEPOINT onceline_begun"} {
-				if _, err := tx.ExecContext(ctx, query); err != nil {
-					return err
-				}
-			}
-			return nil
+			_, err := tx.ExecContext(ctx, "SAVEPOINT onceline_begun")
+			return err
 		},
 	}
 	return s, nil
@@ -148,9 +144,18 @@ func (s *Store) settings() (set, restore string) {
 		set += fmt.Sprintf(", @onceline_%[1]s = @@session.%[1]s, SESSION %[1]s = %[2]v", name, value)
 		restore += fmt.Sprintf(", SESSION %[1]s = @onceline_%[1]s", name)
 	}
+	// The driver would need a round trip of its own for the isolation level.
+	if s.mariadb && (strings.HasPrefix(s.version, "10.") || strings.HasPrefix(s.version, "11.0.")) {
+		change("tx_isolation", "'READ-COMMITTED'")
+	} else {
+		change("transaction_isolation", "'READ-COMMITTED'")
+	}
 	seconds := func(d time.Duration) int64 { return max(int64((d+time.Second-1)/time.Second), 1) }
 	if s.o.LockTimeout > 0 {
 		change("innodb_lock_wait_timeout", seconds(s.o.LockTimeout))
+	}
+	if s.o.IdleTimeout > 0 {
+		change("net_write_timeout", seconds(s.o.IdleTimeout)) // a session that can't send its result isn't idle
 	}
 	switch {
 	case s.o.IdleTimeout > 0 && s.mariadb:

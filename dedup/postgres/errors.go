@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -49,7 +50,8 @@ func fault(err error) dedup.Fault {
 	}
 	var e *pgconn.PgError
 	if !errors.As(err, &e) {
-		if pgconn.SafeToRetry(err) {
+		// pgx also calls a statement safe to retry if its deadline passed before it was sent.
+		if pgconn.SafeToRetry(err) && !errors.Is(err, context.DeadlineExceeded) {
 			return dedup.Lost
 		}
 		return dedup.Permanent

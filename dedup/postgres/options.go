@@ -47,9 +47,9 @@ type Options struct {
 	LockTimeout time.Duration
 	// StatementTimeout bounds each statement. Zero means 30 s.
 	StatementTimeout time.Duration
-	// IdleTimeout limits the time between two statements of a transaction. After it the server ends
-	// the session, which unlocks the markers of a frozen or disconnected consumer. Zero means a
-	// minute.
+	// IdleTimeout limits the time between two statements of a transaction, and how long the client
+	// may stop reading a result. After it the server ends the session, which unlocks the markers
+	// of a frozen or disconnected consumer. Zero means a minute.
 	IdleTimeout time.Duration
 	// CommitTimeout limits the wait for a commit's response, which no context interrupts. Zero
 	// means 30 s.
@@ -105,6 +105,8 @@ func (o Options) settings() string {
 		d    time.Duration
 	}{
 		{"lock_timeout", o.LockTimeout}, {"statement_timeout", o.StatementTimeout}, {"idle_in_transaction_session_timeout", o.IdleTimeout},
+		// A session that can't send its result isn't idle, and statement_timeout doesn't interrupt it.
+		{"tcp_user_timeout", o.IdleTimeout},
 	} {
 		if s.d > 0 {
 			fmt.Fprintf(&b, "; set local %s = %d", s.name, max(s.d.Milliseconds(), 1))

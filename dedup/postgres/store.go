@@ -73,8 +73,11 @@ func (s *Store) Transact(ctx context.Context, f func(tx pgx.Tx) error) error {
 		err = ctx.Err()
 	}
 	ended = true
+	conn := tx.Conn()
+	if err == nil && conn != nil && conn.IsClosed() { // f has ignored the error of an interrupted statement
+		err = pgconn.ErrConnClosed
+	}
 	if err != nil {
-		conn := tx.Conn()
 		if s.rollback(ctx, tx) != nil {
 			closed(ctx, conn)
 			return fmt.Errorf("%w: %w", dedup.ErrLost, err)

@@ -1,6 +1,12 @@
 package sqlite
 
-import "github.com/onceline/onceline/dedup/internal/sqltx"
+import (
+	"context"
+	"database/sql"
+	"time"
+
+	"github.com/onceline/onceline/dedup/internal/sqltx"
+)
 
 // calls has the methods of [dedup.CallDriver].
 type calls = sqltx.Calls
@@ -10,7 +16,20 @@ func (s *Store) newCalls() *calls {
 		Package: "dedup/sqlite", Key: "key", First: "first",
 		Text:     func(text string) any { return text },
 		Conflict: " ON CONFLICT DO NOTHING",
-		Expire:   "DELETE FROM onceline_call WHERE key IN (SELECT key FROM onceline_call WHERE consumer = ? AND state IN (2, 4) AND changed < ? LIMIT ?)", Chunk: chunk,
+		Expire:   s.expireCalls,
 		Transact: s.Transact,
 	})
+}
+
+func (s *Store) expireCalls(ctx context.Context, consumer string, before time.Time) (total int64, err error) {
+	const query = "DELETE FROM onceline_call WHERE key IN (SELECT key FROM onceline_call WHERE consumer = ? AND state IN (2, 4) AND changed < ? LIMIT ?)"
+	for n := int64(chunk); n == chunk; total += n {
+		if err := s.Transact(ctx, func(tx *sql.Tx) (err error) {
+			n, err = affected(tx.ExecContext(ctx, query, consumer, before.UnixMicro(), chunk))
+			return err
+		}); err != nil {
+			return total, err
+		}
+	}
+	return total, nil
 }

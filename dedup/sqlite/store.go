@@ -106,7 +106,8 @@ func Open(ctx context.Context, path string, o Options) (*Store, error) {
 // commit. Close leaves the database open.
 //
 // The database should use WAL and _txlock=immediate. With SQLite's default journal, the store
-// raises synchronous from FULL to EXTRA for its own transactions.
+// raises synchronous from FULL to EXTRA for its own transactions. It also replaces the commit and
+// rollback hooks of the connections that it uses.
 func New(ctx context.Context, db *sql.DB, o Options) (*Store, error) {
 	o, err := o.withDefaults()
 	if err != nil {
@@ -121,7 +122,7 @@ func New(ctx context.Context, db *sql.DB, o Options) (*Store, error) {
 
 func (s *Store) start(ctx context.Context) error {
 	s.engine = sqltx.Engine{DB: s.db, CommitTimeout: s.o.BusyTimeout + 10*time.Second,
-		Refused: refused, Dead: func(error) bool { return false }}
+		Guard: guard, Refused: refused, Dead: func(error) bool { return false }}
 	s.calls = s.newCalls()
 	s.window = schema.NewWindow(migrations, s.o.Window, s.o.Now)
 	if err := s.Migrate(ctx); err != nil {

@@ -13,7 +13,7 @@ import (
 // The inbox's statements, as an application would write them without package dedup. They
 // insert the same markers and set the same timeouts.
 const (
-	beginByHand = "begin isolation level read committed read write; set local lock_timeout = 5000; set local statement_timeout = 30000; set local idle_in_transaction_session_timeout = 60000"
+	beginByHand = "begin isolation level read committed read write; set local lock_timeout = 5000; set local statement_timeout = 30000; set local idle_in_transaction_session_timeout = 60000; set local tcp_user_timeout = 60000"
 	claimByHand = "INSERT INTO onceline_marker (key) SELECT $1::uuid WHERE pg_try_advisory_xact_lock($2) ON CONFLICT DO NOTHING"
 	// The markers are sorted, so that two transactions don't wait for each other.
 	claimsByHand = `INSERT INTO onceline_marker (key) SELECT key FROM unnest($1::uuid[], $2::bigint[]) AS u (key, lock)

@@ -1,7 +1,7 @@
 // Package claimfirst lets an inbox tell a store that a transaction will begin with a call of Claim,
-// which inserts markers. The store can then send the transaction's settings together with that
-// insert, which saves a round trip. The hint is a context value, so that it passes through a user's
-// wrapper of the store.
+// which inserts markers. The store can then save round trips, for example by sending the
+// transaction's settings together with that insert. The hint is a context value, so that it passes
+// through a user's wrapper of the store.
 package claimfirst
 
 import "context"

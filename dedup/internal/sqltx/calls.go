@@ -28,18 +28,17 @@ type CallDialect struct {
 	// recognizes that error instead.
 	Conflict string
 	Exists   func(error) bool
-	// Expire is the statement that deletes finished calls. Its arguments are the consumer, the time
-	// before which they last changed, and the maximum number.
-	Expire string
-	Chunk  int64
+	// Expire deletes the consumer's finished calls that last changed before the given time, in
+	// many short transactions. It returns how many it deleted.
+	Expire func(ctx context.Context, consumer string, before time.Time) (int64, error)
 	// Transact is the store's Transact method.
 	Transact func(ctx context.Context, f func(tx *sql.Tx) error) error
 }
 
 // Calls implements [dedup.CallDriver], except for Fault.
 type Calls struct {
-	d                                      CallDialect
-	load, insert, update, open, expireText string
+	d                          CallDialect
+	load, insert, update, open string
 }
 
 // NewCalls returns a Calls whose statements are written in the dialect d.
@@ -54,7 +53,6 @@ func NewCalls(d CallDialect) *Calls {
 			request = ?, result = ?, note = ? WHERE {key} = ? AND version = ?`),
 		open: in.Replace(`SELECT {columns} FROM onceline_call WHERE consumer = ? AND {key} > ? AND state IN (1, 3) AND (state = 3 OR due <= ?)
 			ORDER BY {key} LIMIT ?`),
-		expireText: d.Expire,
 	}
 }
 
@@ -139,13 +137,9 @@ func (s *Calls) OpenCalls(ctx context.Context, consumer string, due time.Time, a
 }
 
 // ExpireCalls implements [dedup.CallDriver], in many short transactions.
-func (s *Calls) ExpireCalls(ctx context.Context, consumer string, before time.Time) (total int64, err error) {
-	for {
-		n, err := s.exec(ctx, s.expireText, s.d.Text(consumer), before.UnixMicro(), s.d.Chunk)
-		if total += n; err != nil || n < s.d.Chunk {
-			return total, err
-		}
-	}
+func (s *Calls) ExpireCalls(ctx context.Context, consumer string, before time.Time) (int64, error) {
+	n, err := s.d.Expire(ctx, consumer, before)
+	return n, s.wrap(err)
 }
 
 func (s *Calls) exec(ctx context.Context, query string, args ...any) (n int64, err error) {

@@ -22,6 +22,10 @@ type Engine struct {
 	Before string
 	// Begun, if not nil, runs first in each transaction.
 	Begun func(ctx context.Context, tx *sql.Tx) error
+	// Guard, if not nil, is called with the connection after each transaction has begun. The
+	// function that it returns is called before the commit or rollback. If that function
+	// returns an error, the transaction is rolled back.
+	Guard func(conn *sql.Conn) (end func() error)
 	// Ended, if not empty, is the statement that undoes the changes of Before and Begun to the
 	// connection. The connection is closed if it may still be in the transaction, or if Ended
 	// fails.
@@ -52,6 +56,7 @@ func (e *Engine) Transact(ctx context.Context, f func(tx *sql.Tx) error) (err er
 	}()
 	if e.Before != "" {
 		if _, err := conn.ExecContext(ctx, e.Before); err != nil {
+			Discard(conn) // the statement may have been applied
 			return lost("begin", err)
 		}
 	}
@@ -63,10 +68,11 @@ func (e *Engine) Transact(ctx context.Context, f func(tx *sql.Tx) error) (err er
 	tx, err := conn.BeginTx(txCtx, e.Options)
 	if err != nil {
 		release()
+		e.restore(ctx, conn, true)
 		return lost("begin", err)
 	}
 	if !release() {
-		_ = tx.Rollback()
+		e.restore(ctx, conn, tx.Rollback() == nil)
 		return lost("begin", context.Cause(ctx))
 	}
 	ended, clean := false, false
@@ -82,7 +88,7 @@ func (e *Engine) Transact(ctx context.Context, f func(tx *sql.Tx) error) (err er
 		}
 	}
 	if err == nil {
-		err = f(tx)
+		err = e.guarded(conn, tx, f)
 	}
 	if err == nil {
 		err = ctx.Err()
@@ -104,12 +110,23 @@ func (e *Engine) Transact(ctx context.Context, f func(tx *sql.Tx) error) (err er
 	case e.Refused(err):
 		// The connection may still be in the transaction, although database/sql considers it ended.
 		_, rollback := conn.ExecContext(txCtx, "ROLLBACK")
-		clean = rollback == nil
+		if clean = rollback == nil; !clean && !errors.Is(err, sql.ErrTxDone) && e.Dead(rollback) {
+			return lost("commit", err)
+		}
 		return err
 	}
 	_, rollback := conn.ExecContext(txCtx, "ROLLBACK")
 	clean = rollback == nil
 	return fmt.Errorf("%w: %w", dedup.ErrCommitUnknown, err)
+}
+
+// guarded calls f under e.Guard.
+func (e *Engine) guarded(conn *sql.Conn, tx *sql.Tx, f func(tx *sql.Tx) error) (err error) {
+	if e.Guard != nil {
+		end := e.Guard(conn)
+		defer func() { err = cmp.Or(err, end()) }()
+	}
+	return f(tx)
 }
 
 // restoreTimeout limits the statement that restores a connection after a transaction.
