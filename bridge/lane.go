@@ -134,7 +134,7 @@ func (r *run) prepare(f *batch) {
 		case r.ctx.Err() != nil: // an earlier task has stopped the run
 		case t.id == "":
 			f.results[i] = r.applyPolicy(t, broker.Errorf(broker.ErrInvalid, nil, "bridge: can't move a message without a dedup ID; set Options.ID or --ids"), false)
-		case r.moved.has(t.ident):
+		case r.wasMoved(t):
 			r.stats.again.Add(1)
 			f.results[i] = ack
 		default:

@@ -108,10 +108,20 @@ func (o *Options) identify(d *broker.Delivery) (id, copied string) {
 // logicalID returns the ID by which the bridge recognizes a message that it has already moved.
 // That is usually t.id. But if the producer did not use Onceline, each of its retries can
 // arrive with a different Message.ID. logicalID then returns a hash of the producer's dedup ID
-// and the message's content, which is the same for all those retries.
+// and the message's content, with the period in which the broker stored the message.
 func logicalID(t *task) string {
 	o, _ := origin.Of(&t.d.Message)
-	return cmp.Or(o.ContentID(), t.id)
+	return cmp.Or(o.PeriodID(0), o.ContentID(), t.id)
+}
+
+// wasMoved reports whether the bridge has moved t's message. A producer's retry may have been
+// stored in the next period, and may arrive before the first copy.
+func (r *run) wasMoved(t *task) bool {
+	if r.moved.has(t.ident) {
+		return true
+	}
+	o, _ := origin.Of(&t.d.Message)
+	return o.PeriodID(0) != "" && (r.moved.has(r.moved.ident(o.PeriodID(-1), t.copy)) || r.moved.has(r.moved.ident(o.PeriodID(1), t.copy)))
 }
 
 // outgoing returns the message to publish for t. looped is true if the message's PathHeader

@@ -1,6 +1,7 @@
 package dedup
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -14,8 +15,9 @@ import (
 // A producer that doesn't use Onceline may have sent m to SQS FIFO, Service Bus or NATS. m.ID
 // then identifies only this stored copy, and the producer's retry arrives with a different ID.
 // For such a message, the returned key has extra, hidden information, so that an inbox still
-// recognizes the retries as duplicates. The key also matches a marker that was stored under the
-// dedup ID exactly as the producer set it.
+// recognizes the retries as duplicates. A retry has the same dedup ID and content, and the broker
+// stored it within a few minutes of the first copy. The key also matches a marker that was stored
+// under the dedup ID exactly as the producer set it.
 //
 // You may set Consumer and At in the returned key. If you change its ID, the key matches only that
 // ID.
@@ -45,77 +47,97 @@ func (h *handling) keyOf(d *broker.Delivery) Key {
 	return k
 }
 
-// hasAliases reports whether k has [aliases], which is true for a message from
+// hasAliases reports whether k has an [alias], which is true for a message from
 // a producer that doesn't use Onceline.
 func (k *Key) hasAliases() bool { return k.origin.DedupID != "" && k.origin.ID == k.ID }
 
-// aliases are the additional markers of a message from a producer that doesn't use Onceline. The
-// ID of such a message differs between the producer's retries, so the marker of the ID can't
-// detect them. For any other message, all fields are zero.
-type aliases struct {
-	// content is the marker of the message's dedup ID and content, which are the same in the
-	// producer's retries. It is zero if retries can't be recognized.
-	content Marker
-	// dedupID is the marker of the bare dedup ID, exactly as the producer set it. Processes
-	// that run commit 2ab4381 or set trust-dedup-id check only this marker. Writing it keeps
-	// them from applying the message again.
-	dedupID Marker
-	// tag is written together with dedupID, and shows that a process that knows aliases
-	// wrote dedupID. If the tag exists, dedupID is ignored and the content marker
-	// identifies duplicates, because the producer may reuse a dedup ID for different
-	// messages.
-	tag Marker
+// alias is an additional ID of a message from a producer that doesn't use Onceline. The ID of such
+// a message differs between the producer's retries, so its marker can't detect them.
+type alias struct {
+	id     string
+	marker Marker
+	// legacy is set if the alias is too coarse to identify the message, but earlier releases
+	// check it. Writing its marker keeps them from applying the message again. The marker makes
+	// the message a duplicate only if one of them wrote it, that is, if it has no tag.
+	legacy bool
+}
+
+// tag returns the marker that is written together with the marker of a legacy alias.
+//
+// It must not expire first, or the alias would suppress different messages. Stores expire markers
+// in byte order, so the 0xff bytes sort the tag after the alias. A marker's last eight bytes select
+// its advisory lock. Changing the last byte therefore gives the tag its own lock.
+func (a alias) tag() Marker {
+	m := a.marker
+	copy(m.Bytes[4:8], "\xff\xff\xff\xff")
+	m.Bytes[15] ^= 1
+	return m
+}
+
+// appendTo appends the alias's marker, and its tag if it has one.
+func (a alias) appendTo(markers []Marker) []Marker {
+	if a.legacy {
+		return append(markers, a.marker, a.tag())
+	}
+	return append(markers, a.marker)
 }
 
 // aliasesOf returns the aliases of a valid key. consumer is used if the key names none.
-func aliasesOf(k Key, consumer string) (a aliases) {
+func aliasesOf(k Key, consumer string) (aliases []alias) {
 	if !k.hasAliases() {
-		return a
+		return nil
 	}
-	if k.Consumer == "" {
-		k.Consumer = consumer
-	}
-	k.ID = k.origin.DedupID
-	a.dedupID, _ = k.Marker()
-	k.ID = k.origin.ContentID()
-	a.content, _ = k.Marker() // zero without a content ID
-
-	// The tag is the marker that makes the inbox ignore the dedupID marker (see [aliases]). It
-	// must not expire first, or dedupID would suppress different messages with the same dedup
-	// ID. Stores expire markers in byte order, so the 0xff bytes sort the tag after dedupID.
-	//
-	// A marker's last eight bytes select its advisory lock. Changing the last byte therefore
-	// gives the tag its own lock.
-	a.tag = a.dedupID
-	copy(a.tag.Bytes[4:8], "\xff\xff\xff\xff")
-	a.tag.Bytes[15] ^= 1
-	return a
-}
-
-// appendTo appends the aliases that aren't zero.
-func (a aliases) appendTo(markers []Marker) []Marker {
-	for _, m := range [...]Marker{a.content, a.dedupID, a.tag} {
-		if m != (Marker{}) {
-			markers = append(markers, m)
+	o := k.origin
+	k.Consumer = cmp.Or(k.Consumer, consumer)
+	for _, a := range [...]alias{
+		// Messages from the same or adjacent periods share one of these two IDs.
+		{id: o.PeriodID(0)},
+		{id: o.PeriodID(1)},
+		// Release 9cd24d7b checks the content. That must also do if the time is unknown.
+		{id: o.ContentID(), legacy: o.Period != 0},
+		// Release 2ab4381 and processes that set trust-dedup-id check only the bare dedup ID.
+		{id: o.DedupID, legacy: true},
+	} {
+		if k.ID = a.id; a.id != "" {
+			a.marker, _ = k.Marker()
+			aliases = append(aliases, a)
 		}
 	}
-	return markers
+	return aliases
+}
+
+// aliasMap maps the marker of a message's ID to the message's aliases. It is nil if no
+// message has aliases.
+type aliasMap map[Marker][]alias
+
+// expand returns markers with their aliases and tags, sorted.
+func (am aliasMap) expand(markers ...Marker) []Marker { return am.written(markers, nil) }
+
+// written returns, sorted, all markers that [Inbox.claim] inserted for the messages in fresh,
+// including their aliases and tags. reused is the result of that call.
+func (am aliasMap) written(fresh, reused []Marker) []Marker {
+	all := slices.Clone(fresh)
+	for _, own := range fresh {
+		for i, a := range am[own] {
+			if !slices.Contains(reused, reuseNote(own, i)) {
+				all = a.appendTo(all)
+			}
+		}
+	}
+	return sortMarkers(all)
 }
 
 // resolve combines the claims of a message's markers into one claim for the
 // message. own is the marker of the message's ID. The result is Seen if any
 // relevant marker is Seen, and Fresh only if all of them are Fresh.
-func (a aliases) resolve(own Marker, claimOf func(Marker) Claim) Claim {
+func (am aliasMap) resolve(own Marker, claimOf func(Marker) Claim) Claim {
 	claims := []Claim{claimOf(own)}
-	if a.content != (Marker{}) {
-		claims = append(claims, claimOf(a.content))
-	}
-	switch claimOf(a.tag) {
-	case Seen:
-	case Fresh:
-		claims = append(claims, claimOf(a.dedupID))
-	default:
-		claims = append(claims, claimOf(a.tag))
+	for _, a := range am[own] {
+		if !a.legacy || claimOf(a.tag()) == Fresh {
+			claims = append(claims, claimOf(a.marker))
+		} else if claimOf(a.tag()) != Seen {
+			claims = append(claims, claimOf(a.tag()))
+		}
 	}
 	if slices.Contains(claims, Seen) {
 		return Seen
@@ -124,19 +146,6 @@ func (a aliases) resolve(own Marker, claimOf func(Marker) Claim) Claim {
 		return claims[i]
 	}
 	return Fresh
-}
-
-// aliasMap maps the marker of a message's ID to the message's aliases. It is nil if no
-// message has aliases.
-type aliasMap map[Marker]aliases
-
-// expand returns markers and their aliases, sorted.
-func (am aliasMap) expand(markers []Marker) []Marker {
-	all := slices.Clone(markers)
-	for _, m := range markers {
-		all = am[m].appendTo(all)
-	}
-	return sortMarkers(all)
 }
 
 // aliasMapOf returns the aliases of keys. markers has each key's marker, or zero if the key is
@@ -168,7 +177,7 @@ func (in *Inbox[T]) claimable(keys []Key, markers []Marker, limit int) int {
 		if own == (Marker{}) {
 			continue
 		}
-		group := am[own].appendTo([]Marker{own})
+		group := am.expand(own)
 		if i > 0 && (len(taken)+len(group) > limit || slices.ContainsFunc(group, func(m Marker) bool { return taken[m] })) {
 			return i
 		}
@@ -182,13 +191,13 @@ func (in *Inbox[T]) claimable(keys []Key, markers []Marker, limit int) int {
 // claim calls [Driver].Claim for markers and their aliases, and writes one claim for each message.
 // If a message isn't Fresh, claim deletes the markers that it has just inserted for that message.
 //
-// reused lists the Fresh markers whose dedup ID an earlier message had. The aliases dedupID and tag
-// belong to that message, and must not be released with this one.
+// reused has a [reuseNote] for each legacy alias of a Fresh message that an earlier message had too.
+// The alias's marker and tag belong to that message, and must not be released with this one.
 func (in *Inbox[T]) claim(ctx context.Context, tx T, markers []Marker, am aliasMap, claims []Claim) (reused []Marker, err error) {
 	if am == nil {
 		return nil, in.driver.Claim(ctx, tx, markers, claims)
 	}
-	all := am.expand(markers)
+	all := am.expand(markers...)
 	allClaims := make([]Claim, len(all))
 	if err := in.driver.Claim(ctx, tx, all, allClaims); err != nil {
 		return nil, err
@@ -199,16 +208,15 @@ func (in *Inbox[T]) claim(ctx context.Context, tx T, markers []Marker, am aliasM
 	}
 	var unwanted []Marker
 	for i, own := range markers {
-		a, ok := am[own]
-		if !ok {
-			claims[i] = claimOf(own)
+		if claims[i] = am.resolve(own, claimOf); claims[i] != Fresh {
+			unwanted = append(unwanted, am.expand(own)...)
 			continue
 		}
-		if claims[i] = a.resolve(own, claimOf); claims[i] != Fresh {
-			unwanted = a.appendTo(append(unwanted, own))
-		} else if claimOf(a.tag) == Seen {
-			unwanted = append(unwanted, a.dedupID) // if inserted now, this marker would expire after the tag
-			reused = append(reused, own)
+		for n, a := range am[own] {
+			if a.legacy && claimOf(a.tag()) == Seen {
+				unwanted = append(unwanted, a.marker) // if inserted now, this marker would expire after the tag
+				reused = append(reused, reuseNote(own, n))
+			}
 		}
 	}
 	if unwanted = slices.DeleteFunc(unwanted, func(m Marker) bool { return claimOf(m) != Fresh }); len(unwanted) == 0 {
@@ -217,25 +225,10 @@ func (in *Inbox[T]) claim(ctx context.Context, tx T, markers []Marker, am aliasM
 	return reused, in.driver.Release(ctx, tx, sortMarkers(unwanted))
 }
 
-// written returns, sorted, all markers that [Inbox.claim] inserted for the
-// messages in fresh, including their aliases. reused is the result of that
-// call.
-func (am aliasMap) written(fresh, reused []Marker) []Marker {
-	all := slices.Clone(fresh)
-	for _, m := range fresh {
-		a := am[m]
-		if slices.Contains(reused, m) {
-			a = aliases{content: a.content}
-		}
-		all = a.appendTo(all)
-	}
-	return sortMarkers(all)
-}
-
-// reuseNote returns an extra marker that ClaimTx inserts if an earlier message had the same dedup
-// ID as the message with the marker own. ReleaseTx finds it, and then keeps the earlier message's
-// aliases. A marker is needed because the two calls share no state except the transaction.
-func reuseNote(own Marker) Marker {
-	own.Bytes[15] ^= 2
+// reuseNote returns a marker which shows that an earlier message had alias number n of the message
+// with the marker own. ClaimTx inserts it. ReleaseTx finds it, and then keeps the earlier message's
+// markers. A marker is needed because the two calls share no state except the transaction.
+func reuseNote(own Marker, n int) Marker {
+	own.Bytes[15] ^= 2 << n
 	return own
 }

@@ -16,7 +16,7 @@ import (
 // processes that run commit 2ab4381 or set trust-dedup-id from repeating the call under that ID.
 const placeholderNote = "placeholder for the call "
 
-// onceForKey works like Once, but takes a key, which may have [aliases].
+// onceForKey works like Once, but takes a key, which may have an [alias].
 func (c *Calls) onceForKey(ctx context.Context, k Key, request []byte, do func(ctx context.Context, key string) ([]byte, error)) (Outcome, error) {
 	if !k.hasAliases() || max(len(k.ID), len(k.origin.DedupID)) > maxCallID {
 		outcome, _, err := c.Once(ctx, k.ID, request, do)
@@ -76,15 +76,30 @@ func (c *Calls) onceForOrigin(ctx context.Context, o origin.Origin, request []by
 	return outcome, err
 }
 
-// firstCopyID returns the ID of the first stored message with o's dedup ID and content.
-// That ID is kept as the Result of a CallDone record, which is stored under o's content
-// ID.
+// firstCopyID returns the ID of the message that o is a retry of, or o.ID if it isn't a retry.
 func (c *Calls) firstCopyID(ctx context.Context, o origin.Origin) (string, error) {
 	if o.Content == "" {
 		return o.ID, nil
 	}
+	// Each alias has a CallDone record, whose Result is the ID of the first message with that alias.
+	// Its Note names the period of that message. Release 9cd24d7b writes no Note, and only the
+	// record of the content ID, which then applies to every period.
+	note := ""
+	if o.Period != 0 {
+		note = fmt.Sprint("first stored in period ", o.Period)
+	}
 	now := time.Now()
-	first, err := c.add(ctx, Call{Consumer: c.consumer, ID: o.ContentID(), State: CallDone, First: now, Changed: now, Due: now, Result: []byte(o.ID)})
+	link := func(id string, to []byte) (Call, error) {
+		return c.add(ctx, Call{Consumer: c.consumer, ID: id, State: CallDone, First: now, Changed: now, Due: now, Result: to, Note: note})
+	}
+	first, err := link(o.ContentID(), []byte(o.ID))
+	if err == nil && note != "" && first.Note != "" {
+		// A message extends only into the period after its own. Otherwise a series of messages,
+		// each a retry of the one before, would never end.
+		if first, err = link(o.PeriodID(0), []byte(o.ID)); err == nil && first.Note == note {
+			first, err = link(o.PeriodID(1), first.Result)
+		}
+	}
 	if err != nil || string(first.Result) == o.ID {
 		return o.ID, err
 	}

@@ -5,11 +5,12 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/onceline/onceline/internal/origin"
 )
 
-// tagResult is the Result that this package stores in the lease record of a bare dedup ID. Like
-// aliases.tag, it means that the record is ignored and the message's content identifies
-// duplicates.
+// tagResult is the Result that this package stores in the lease record of a legacy [alias]. Like
+// the alias's tag in an inbox, it means that the record doesn't make a message a duplicate.
 const tagResult = "onceline-origin"
 
 // aliasLeases is a LeaseDriver that reserves the aliases of a key together with the key.
@@ -17,8 +18,7 @@ type aliasLeases struct{ LeaseDriver }
 
 func (d aliasLeases) Reserve(ctx context.Context, rs []*Reservation, lease time.Duration) {
 	for _, r := range rs {
-		a := aliasesOf(r.Key, "")
-		r.content, r.dedupID = a.content, a.dedupID
+		r.aliases = aliasesOf(r.Key, "")
 	}
 	all, groups := withAliases(rs)
 	d.LeaseDriver.Reserve(ctx, all, lease)
@@ -36,8 +36,11 @@ func (d aliasLeases) Reserve(ctx context.Context, rs []*Reservation, lease time.
 // mergeReservations combines group, the reservations of r's marker and its aliases, into r. It
 // reports whether r is Fresh.
 func mergeReservations(r *Reservation, group []*Reservation) bool {
-	if last := group[len(group)-1]; last.Err == nil && last.Claim == Seen && string(last.Result) == tagResult {
-		r.dedupID, group = Marker{}, group[:len(group)-1]
+	tagged := func(p *Reservation) bool { return p.Err == nil && p.Claim == Seen && string(p.Result) == tagResult }
+	group = slices.DeleteFunc(slices.Clone(group), func(p *Reservation) bool { return isLegacy(p) && tagged(p) })
+	r.aliases = nil
+	for _, p := range group[1:] {
+		r.aliases = append(r.aliases, p.aliases...)
 	}
 	i := slices.IndexFunc(group, func(p *Reservation) bool { return p.Err == nil && p.Claim == Seen })
 	if i < 0 {
@@ -45,6 +48,9 @@ func mergeReservations(r *Reservation, group []*Reservation) bool {
 	}
 	p := group[max(i, 0)]
 	r.Claim, r.Fence, r.Until, r.TakenOver, r.Result, r.Err = p.Claim, p.Fence, p.Until, p.TakenOver, p.Result, p.Err
+	if tagged(p) { // the content of a message whose time is unknown
+		r.Result = nil
+	}
 	if i >= 0 {
 		return false
 	}
@@ -54,6 +60,9 @@ func mergeReservations(r *Reservation, group []*Reservation) bool {
 	return true
 }
 
+// isLegacy reports whether r, which comes from [withAliases], is the reservation of a legacy alias.
+func isLegacy(r *Reservation) bool { return len(r.aliases) == 1 && r.aliases[0].legacy }
+
 func (d aliasLeases) Extend(ctx context.Context, rs []*Reservation, lease time.Duration) {
 	changeWithAliases(rs, func(all []*Reservation) { d.LeaseDriver.Extend(ctx, all, lease) })
 }
@@ -61,7 +70,7 @@ func (d aliasLeases) Extend(ctx context.Context, rs []*Reservation, lease time.D
 func (d aliasLeases) Complete(ctx context.Context, rs []*Reservation) {
 	changeWithAliases(rs, func(all []*Reservation) {
 		for _, r := range all {
-			if r.Marker == r.dedupID {
+			if isLegacy(r) {
 				r.Result = []byte(tagResult)
 			}
 		}
@@ -89,8 +98,8 @@ func changeWithAliases(rs []*Reservation, change func(all []*Reservation)) {
 }
 
 // withAliases returns the reservations to pass to the store. If rs[i] has aliases, all has
-// the elements of groups[i] instead of rs[i]. These are copies of rs[i] for its own marker,
-// the content marker and the dedup ID's marker, in that order.
+// the elements of groups[i] instead of rs[i]. These are copies of rs[i], first for its own marker
+// and then for each alias. The field aliases of a copy has only the alias that it reserves.
 func withAliases(rs []*Reservation) (all []*Reservation, groups [][]*Reservation) {
 	if !slices.ContainsFunc(rs, func(r *Reservation) bool { return r.Key.hasAliases() }) {
 		return rs, nil
@@ -101,16 +110,14 @@ func withAliases(rs []*Reservation) (all []*Reservation, groups [][]*Reservation
 			all = append(all, r)
 			continue
 		}
-		add := func(id string, m Marker) {
-			if m != (Marker{}) {
-				p := *r
-				p.Key, p.Marker = Key{Consumer: r.Key.Consumer, ID: id, At: r.Key.At}, m
-				groups[i] = append(groups[i], &p)
-			}
+		own := *r
+		own.Key.origin, own.aliases = origin.Origin{}, nil
+		groups[i] = append(groups[i], &own)
+		for _, a := range r.aliases {
+			p := own
+			p.Key.ID, p.Marker, p.aliases = a.id, a.marker, []alias{a}
+			groups[i] = append(groups[i], &p)
 		}
-		add(r.Key.ID, r.Marker)
-		add(r.Key.origin.ContentID(), r.content)
-		add(r.Key.origin.DedupID, r.dedupID)
 		all = append(all, groups[i]...)
 	}
 	return all, groups

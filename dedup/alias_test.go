@@ -108,7 +108,7 @@ func TestCallOfAWrappedRetryIsADuplicate(t *testing.T) {
 	h := dedup.CallHandler(calls, func(context.Context, string, *broker.Delivery) ([]byte, error) { made++; return nil, nil })
 	for _, id := range []string{"first", "retry", "first"} {
 		d := &broker.Delivery{Message: broker.Message{ID: id, Body: []byte(id + ": apples")}}
-		origin.MarkWrapped(&d.Message, &broker.Message{Body: []byte("apples")}, "a", "")
+		origin.MarkWrapped(&d.Message, &broker.Message{Body: []byte("apples")}, "a", "", time.Now())
 		if err := h(t.Context(), d); err != nil || made != 1 {
 			t.Errorf("%s: %d calls, %v; want 1 call and no error", id, made, err)
 		}
@@ -128,9 +128,9 @@ func (s *markerLog) Claim(ctx context.Context, tx *fakeTx, markers []dedup.Marke
 
 func TestAliasesCountTowardsMaxBatch(t *testing.T) {
 	s := &markerLog{fakeStore: newFakeStore()}
-	_, err := dedup.OnceBatch(t.Context(), dedup.New(s, "c", dedup.Options{MaxBatch: 8}), []string{"a", "b", "c"},
+	_, err := dedup.OnceBatch(t.Context(), dedup.New(s, "c", dedup.Options{MaxBatch: 14}), []string{"a", "b", "c"},
 		func(id string) dedup.Key { return storetest.ForeignKey(id, "1", "apples") }, func(context.Context, *fakeTx, string) error { return nil })
-	if err != nil || len(s.claims) != 2 || len(s.claims[0]) != 8 {
-		t.Errorf("claims %v, %v; want 8 markers and then 4", s.claims, err)
+	if err != nil || len(s.claims) != 2 || len(s.claims[0]) != 14 {
+		t.Errorf("claims %v, %v; want 14 markers and then 7", s.claims, err)
 	}
 }

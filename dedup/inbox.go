@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -20,7 +19,7 @@ type Options struct {
 	// MaxBatch is the most messages in one transaction; a larger batch takes several. Zero
 	// means 100, beyond which little is gained. The limit is 500, because each message holds a
 	// database lock. A message from a producer that doesn't use Onceline (see [KeyOf]) holds up
-	// to four locks, and so counts as up to four messages.
+	// to seven locks, and so counts as up to seven messages.
 	MaxBatch int
 	// SavepointEvery is the number of effects between two savepoints in a batch. If an effect
 	// fails, the effects since the last savepoint are rolled back and run again, except the failed
@@ -33,6 +32,9 @@ type Options struct {
 	// Attempts limits the tries of a transaction that conflicts with another, loses its
 	// connection or gets no response to its commit. If the last attempt fails too, the outcome
 	// is Unknown. Zero means 5.
+	//
+	// If the last attempt and two earlier ones lose their connection during the effect, the effect
+	// is taken to be the cause, and the outcome is Failed.
 	Attempts int
 	// Backoff is the pause between those attempts. Zero means 20 ms to 1 s.
 	Backoff broker.Backoff
@@ -87,8 +89,9 @@ type Inbox[T any] struct {
 }
 
 // New returns an inbox for the named consumer. The name is part of every marker, so it must never
-// change. Each consumer that has its own effect needs its own name. New panics if d is nil or the
-// name is empty.
+// change. Messages with the same ID are duplicates under one name, even if they come from different
+// topics. So use one name for each topic and group, such as "shop.orders/billing". New panics if d
+// is nil or the name is empty.
 func New[T any](d Driver[T], consumer string, o Options) *Inbox[T] {
 	if d == nil || consumer == "" {
 		panic("dedup: New needs a driver and a consumer name")
@@ -132,6 +135,9 @@ var (
 // at fault or ctx ended; see [ErrCommitUnknown]. If a commit gets no response and the retry
 // finds the marker, the outcome is Applied, although a concurrent copy may have written that
 // marker.
+//
+// If a statement exceeds a deadline that effect gave it, the transaction may be gone. effect
+// should return that error, and the outcome is then Failed.
 //
 // effect must access the database only through tx. It must not commit or roll back tx, or use
 // it after returning.
@@ -252,37 +258,41 @@ func (in *Inbox[T]) ReleaseTx(ctx context.Context, tx T, keys ...Key) error {
 		return err
 	}
 	am := in.aliasMapOf(keys, markers)
-	notes, reused, err := in.claimReuseNotes(ctx, tx, slices.Collect(maps.Keys(am)))
+	var notes []Marker
+	for own, aliases := range am {
+		for n, a := range aliases {
+			if a.legacy {
+				notes = append(notes, reuseNote(own, n))
+			}
+		}
+	}
+	inserted, reused, err := in.claimReuseNotes(ctx, tx, notes)
 	if err != nil {
 		return err
 	}
-	return in.driver.Release(ctx, tx, sortMarkers(append(am.written(markers, reused), notes...)))
+	return in.driver.Release(ctx, tx, sortMarkers(slices.Concat(am.written(markers, reused), inserted, reused)))
 }
 
-// claimReuseNotes writes a [reuseNote] for each marker. It returns the notes that are now in
-// tx, and the markers whose note was there before.
-func (in *Inbox[T]) claimReuseNotes(ctx context.Context, tx T, markers []Marker) (notes, noted []Marker, err error) {
-	if len(markers) == 0 {
+// claimReuseNotes claims markers that come from [reuseNote]. It returns the notes that it has
+// inserted, and the notes that were in tx before.
+func (in *Inbox[T]) claimReuseNotes(ctx context.Context, tx T, notes []Marker) (inserted, found []Marker, err error) {
+	if len(notes) == 0 {
 		return nil, nil, nil
 	}
-	all := make([]Marker, len(markers))
-	for i, m := range markers {
-		all[i] = reuseNote(m)
-	}
-	all = sortMarkers(all)
-	claims := make([]Claim, len(all))
-	if err := in.driver.Claim(ctx, tx, all, claims); err != nil {
+	notes = sortMarkers(notes)
+	claims := make([]Claim, len(notes))
+	if err := in.driver.Claim(ctx, tx, notes, claims); err != nil {
 		return nil, nil, err
 	}
-	for i, note := range all {
-		if claims[i] == Seen {
-			noted = append(noted, reuseNote(note)) // reuseNote is its own inverse
-		}
-		if claims[i] == Seen || claims[i] == Fresh {
-			notes = append(notes, note)
+	for i, note := range notes {
+		switch claims[i] {
+		case Fresh:
+			inserted = append(inserted, note)
+		case Seen:
+			found = append(found, note)
 		}
 	}
-	return notes, noted, nil
+	return inserted, found, nil
 }
 
 func (in *Inbox[T]) markers(keys []Key) ([]Marker, error) {

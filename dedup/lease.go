@@ -43,7 +43,7 @@ type Reservation struct {
 	// Err is the error of the last operation on this reservation. See [LeaseDriver].
 	Err error
 
-	content, dedupID Marker // the aliases that are reserved with Marker, or zero
+	aliases []alias // the aliases that are reserved with Marker
 }
 
 // LeaseDriver is the interface that a store implements for [Lease]. Each method is safe for

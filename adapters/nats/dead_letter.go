@@ -225,8 +225,10 @@ func (r *receiver) deadLetterCopy(l *deadLetter, to string) *natsgo.Msg {
 		return m
 	}
 	m.Header.Set(headerMsgID, "onceline-dead-letter-"+hex.EncodeToString(sum[:]))
-	if value := delivered.Headers.Get(origin.Header); value != "" && isForeign(l.msg.Header) {
-		m.Header.Set(origin.Header, value)
+	for _, name := range [...]string{origin.Header, origin.TimeHeader} {
+		if value := delivered.Headers.Get(name); value != "" && isForeign(l.msg.Header) {
+			m.Header.Set(name, value)
+		}
 	}
 	m.Header.Set(driver.HeaderReason, encodeReason(l.reason))
 	m.Header.Set(driver.HeaderSource, driver.Escape(r.source))

@@ -127,7 +127,8 @@ func decode(m *natsgo.Msg, trustDedupID bool) broker.Message {
 		Time:    driver.ParseTime(h.Get(driver.HeaderTime)),
 	}
 	if isForeign(h) {
-		origin.Mark(&d, h.Get(headerMsgID), m.Subject)
+		a, _ := parseAckSubject(m.Reply)
+		origin.Mark(&d, h.Get(headerMsgID), m.Subject, a.storedAt())
 	}
 	return d
 }

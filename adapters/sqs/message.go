@@ -256,7 +256,8 @@ func decode(m *types.Message, queue string, trustDedupID bool) broker.Message {
 		d.Key = group
 	}
 	if dedup != "" && text(driver.HeaderID) == "" {
-		origin.MarkWrapped(&d, asSent(&d), dedup, queue)
+		sent := driver.ParseTime(m.Attributes[string(types.MessageSystemAttributeNameSentTimestamp)])
+		origin.MarkWrapped(&d, asSent(&d), dedup, queue, sent)
 	}
 	return d
 }

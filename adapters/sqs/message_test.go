@@ -128,7 +128,7 @@ func TestForeignMessages(t *testing.T) {
 			broker.Message{ID: "i", Headers: broker.Headers{{Key: "a", Value: "1"}}}},
 	} {
 		d := decode(&c.m, "q", false)
-		origin.Mark(&c.want, c.want.Headers.Get(headerDedupID), "q")
+		origin.Mark(&c.want, c.want.Headers.Get(headerDedupID), "q", time.Time{})
 		if fmt.Sprintf("%+v", d) != fmt.Sprintf("%+v", c.want) {
 			t.Errorf("%s: %+v, want %+v", name, d, c.want)
 		}

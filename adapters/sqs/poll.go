@@ -34,7 +34,7 @@ var (
 	systemAttributes = []types.MessageSystemAttributeName{
 		types.MessageSystemAttributeNameApproximateReceiveCount, types.MessageSystemAttributeNameMessageDeduplicationId,
 		types.MessageSystemAttributeNameMessageGroupId, types.MessageSystemAttributeNameSequenceNumber,
-		types.MessageSystemAttributeNameAWSTraceHeader,
+		types.MessageSystemAttributeNameAWSTraceHeader, types.MessageSystemAttributeNameSentTimestamp,
 	}
 	allAttributes = []string{"All"}
 )

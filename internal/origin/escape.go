@@ -35,7 +35,7 @@ func isInformational(hs broker.Headers, name, property string) bool {
 	if name == RabbitMQExpiration || name == ServiceBusTTL {
 		return Requested(hs, name) == ""
 	}
-	return name == Header || strings.HasPrefix(property, "nats-") || strings.HasSuffix(property, inheritedSuffix)
+	return name == Header || name == TimeHeader || strings.HasPrefix(property, "nats-") || strings.HasSuffix(property, inheritedSuffix)
 }
 
 // UnescapeNames reverses EscapeName in place. Receivers call it too, because older relays

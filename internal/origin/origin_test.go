@@ -4,9 +4,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/onceline/onceline/broker"
 )
+
+var storedAt = time.UnixMilli(1_777_896_000_000)
 
 func sent() broker.Message {
 	return broker.Message{ID: "order:17@1", Key: "customer-4", Body: []byte("two apples"), Headers: broker.Headers{{Key: "kind", Value: "paid"}}}
@@ -14,7 +17,7 @@ func sent() broker.Message {
 
 func marked(t *testing.T, m broker.Message, dedupID, route string) Origin {
 	t.Helper()
-	Mark(&m, dedupID, route)
+	Mark(&m, dedupID, route, storedAt)
 	o, ok := Of(&m)
 	if !ok || o.ID != m.ID || o.DedupID != dedupID {
 		t.Fatalf("origin %+v, %v; want the IDs %q and %q", o, ok, m.ID, dedupID)
@@ -25,9 +28,12 @@ func marked(t *testing.T, m broker.Message, dedupID, route string) Origin {
 // Stores and brokers hold these values, so a change would repeat effects.
 func TestStoredFormIsUnchanged(t *testing.T) {
 	m := sent()
-	Mark(&m, "order:17", "orders")
+	Mark(&m, "order:17", "orders", storedAt)
 	o, _ := Of(&m)
 	if got, want := m.Headers.Get(Header)+" "+o.ContentID(), "8790b970aa8349ed:be0f41a1d5f859577fd5c3f7bdaf66dc:order:17 onceline-content-2d53a72368b316c13fa7436bb30e061f"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+	if got, want := m.Headers.Get("onceline-native-origin-time")+" "+o.PeriodID(1), "1777896000000 "+o.ContentID()+"-4233086"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
@@ -69,7 +75,7 @@ func TestContentIDDistinguishesRetriesFromOtherMessages(t *testing.T) {
 
 func TestOriginIsVoidForAnotherID(t *testing.T) {
 	m := sent()
-	Mark(&m, "order:17", "")
+	Mark(&m, "order:17", "", storedAt)
 	m.ID = "invoice-17"
 	if o, ok := Of(&m); ok {
 		t.Errorf("got %+v", o)

@@ -3,6 +3,7 @@ package storetest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -15,9 +16,46 @@ import (
 // it. stored is the broker's own ID of the message, which distinguishes the messages that have
 // the same dedup ID.
 func Foreign(dedupID, stored, body string) *broker.Delivery {
+	return foreignAt(dedupID, stored, body, noon)
+}
+
+var noon = time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
+
+// foreignAt is Foreign for a message that the broker stored at the given time.
+func foreignAt(dedupID, stored, body string, at time.Time) *broker.Delivery {
 	d := &broker.Delivery{Message: broker.Message{ID: dedupID + "@" + stored, Body: []byte(body)}}
-	origin.Mark(&d.Message, dedupID, "")
+	origin.Mark(&d.Message, dedupID, "", at)
 	return d
+}
+
+// job returns a message of a series with equal dedup IDs and bodies, stored some minutes after noon.
+func job(dedupID string, minutes int) *broker.Delivery {
+	return foreignAt(dedupID, fmt.Sprint(minutes), "reindex", noon.Add(time.Duration(minutes)*time.Minute))
+}
+
+// timelessJob returns a job without a time. It has the markers that release 9cd24d7b gives it.
+func timelessJob(dedupID, stored string) *broker.Delivery {
+	return foreignAt(dedupID, stored, "reindex", time.Time{})
+}
+
+// jobSteps is a sequence of equal messages, and whether each has an effect.
+var jobSteps = []struct {
+	name string
+	d    *broker.Delivery
+	runs bool
+}{
+	{"first job", job("j", 0), true},
+	{"retry of the first job", job("j", 7), false},
+	{"job that follows the retry", job("j", 14), true},
+	{"hourly job", job("j", 60), true},
+	{"redelivery of the hourly job", job("j", 60), false},
+	{"retry that overtakes its job", job("j", 127), true},
+	{"overtaken job", job("j", 120), false},
+	{"late retry of the first job", job("j", 1), false},
+	{"retry of a job to 9cd24d7b", timelessJob("j", "retry"), false},
+
+	{"job applied by 9cd24d7b", timelessJob("k", "first"), true},
+	{"retry of a job after 9cd24d7b", job("k", 0), false},
 }
 
 // ForeignKey returns the key of a Foreign message.
@@ -28,11 +66,7 @@ func ForeignKey(dedupID, stored, body string) dedup.Key {
 // ForeignSteps is a sequence of keys, and the outcomes that every store must give them. The
 // keys from byID imitate earlier releases: commit 2ab4381 uses only the dedup ID, and commit
 // 911a1bf uses the full message ID.
-var ForeignSteps = []struct {
-	Name string
-	Key  dedup.Key
-	Want dedup.Outcome
-}{
+var ForeignSteps = append(jobKeys(), []foreignStep{
 	{"first", ForeignKey("a", "1", "apples"), dedup.Applied},
 	{"redelivery", ForeignKey("a", "1", "apples"), dedup.Duplicate},
 	{"retry", ForeignKey("a", "2", "apples"), dedup.Duplicate},
@@ -48,6 +82,23 @@ var ForeignSteps = []struct {
 	{"applied by 911a1bf", byID("c@1"), dedup.Applied},
 	{"redelivery after 911a1bf", ForeignKey("c", "1", "apples"), dedup.Duplicate},
 	{"reused dedup ID after 911a1bf", ForeignKey("c", "2", "pears"), dedup.Applied},
+}...)
+
+type foreignStep struct {
+	Name string
+	Key  dedup.Key
+	Want dedup.Outcome
+}
+
+func jobKeys() (steps []foreignStep) {
+	for _, step := range jobSteps {
+		want := dedup.Duplicate
+		if step.runs {
+			want = dedup.Applied
+		}
+		steps = append(steps, foreignStep{step.name, dedup.KeyOf(&step.d.Message), want})
+	}
+	return steps
 }
 
 // otherProducers runs ForeignSteps one by one, as one batch, and as one ClaimTx.
@@ -64,7 +115,7 @@ func otherProducers[T any](t *testing.T, s Setup[T]) {
 	results, _ := dedup.OnceBatch(ctx, dedup.New[T](s.Driver, "batch", quick), keys, func(k dedup.Key) dedup.Key { return k },
 		func(ctx context.Context, tx T, _ dedup.Key) error { return s.Effect(ctx, tx, "batch") })
 	outcomes(t, results, want...)
-	s.ledger(t, map[string]int{"once": 5, "batch": 5})
+	s.ledger(t, map[string]int{"once": 10, "batch": 10})
 
 	if err := s.Driver.Transact(ctx, func(tx T) error {
 		claims, err := dedup.New[T](s.Driver, "claim", quick).ClaimTx(ctx, tx, keys...)
@@ -136,6 +187,12 @@ func reusedIDFailed[T any](t *testing.T, s Setup[T]) {
 		once(byID(id), dedup.Duplicate)
 		once(ForeignKey(id, "2", "pears"), dedup.Applied)
 
+		// The same holds for the marker of the content, which 9cd24d7b needs.
+		once(dedup.KeyOf(&job(id, 0).Message), dedup.Applied)
+		fail(dedup.KeyOf(&job(id, 60).Message))
+		once(dedup.KeyOf(&timelessJob(id, "retry").Message), dedup.Duplicate)
+		once(dedup.KeyOf(&job(id, 60).Message), dedup.Applied)
+
 		// If the first message with a dedup ID fails, the marker of the bare dedup ID
 		// is removed too.
 		fail(ForeignKey(id+" unused", "1", "apples"))
@@ -173,6 +230,12 @@ func callsOfOtherProducers(t *testing.T, d dedup.CallDriver) {
 		made, fail = 0, step.fail
 		if err := h(t.Context(), step.d); !errors.Is(err, step.fail) || made != step.made {
 			t.Errorf("step %d, %s: %d calls, %v; want %d, %v", i, step.d.ID, made, err, step.made, step.fail)
+		}
+	}
+	for _, step := range jobSteps {
+		made, fail = 0, nil
+		if err := h(t.Context(), step.d); err != nil || (made == 1) != step.runs {
+			t.Errorf("%s: %d calls, %v", step.name, made, err)
 		}
 	}
 	if open, err := d.OpenCalls(t.Context(), "c", time.Now().Add(2*calls.Window()), dedup.Marker{}, 10); err != nil || len(open) > 0 {
