@@ -187,7 +187,7 @@ func NewCalls(d CallDriver, consumer string, o CallOptions) (*Calls, error) {
 		return nil, err
 	}
 	attempts := Options{Attempts: o.Attempts, Backoff: o.Backoff, Rand: o.Rand}.withDefaults()
-	c := &Calls{driver: d, consumer: consumer, o: o, attempts: attempts}
+	c := &Calls{driver: d, consumer: consumer, o: o, attempts: attempts, ids: idWatch{topics: watchTopics(d, "calls", consumer)}}
 	if db, ok := d.(*DB); ok && db.maintenance != nil {
 		db.maintenance.addCalls(c)
 	}

@@ -49,7 +49,7 @@ func debit(ctx context.Context, tx *sql.Tx, amount int) error {
 func ExampleInbox_Once() {
 	store, balance, closeBank := openBank()
 	defer closeBank()
-	inbox := dedup.New(store, "billing", dedup.Options{})
+	inbox := dedup.New(store, "orders/billing", dedup.Options{})
 	for range 2 { // the message is delivered twice
 		outcome, err := inbox.Once(context.Background(), dedup.Key{ID: "order-8812:paid:v1"}, func(ctx context.Context, tx *sql.Tx) error {
 			return debit(ctx, tx, 42)
@@ -66,7 +66,7 @@ func ExampleInbox_Once() {
 func ExampleOnceBatch() {
 	store, balance, closeBank := openBank()
 	defer closeBank()
-	inbox := dedup.New(store, "billing", dedup.Options{})
+	inbox := dedup.New(store, "orders/billing", dedup.Options{})
 	type payment struct {
 		id     string
 		amount int
@@ -114,7 +114,7 @@ func ExampleHandler() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	inbox := dedup.New(store, "billing", dedup.Options{})
+	inbox := dedup.New(store, "orders/billing", dedup.Options{})
 	handler := dedup.Handler(inbox, func(ctx context.Context, tx *sql.Tx, d *broker.Delivery) error {
 		if d.ID == "last" {
 			stop()

@@ -55,11 +55,12 @@ func Unordered() HandlerOption { return func(h *handling) { h.unordered = true }
 //
 // If [IDCheck] finds suspicious IDs, f gets the first warning and then one a minute.
 // [Stats].SuspectIDs counts them all. If [Serves] is among the options and the store's window
-// is too short for that entity, f gets one warning at the start.
+// is too short for that entity, f gets one warning at the start. If one consumer name of a store
+// receives from two topics in this process, f gets one warning.
 func WarnHook(f func(warning string)) HandlerOption { return func(h *handling) { h.warn = f } }
 
-// WithoutIDCheck turns off the [IDCheck]. Use it if you know that the IDs are good and the warnings
-// are wrong.
+// WithoutIDCheck turns off the [IDCheck], and the warning about a consumer name that receives from
+// two topics. Use it if you know that the IDs are good and the warnings are wrong.
 func WithoutIDCheck() HandlerOption { return func(h *handling) { h.unchecked = true } }
 
 // DeadLetterWhen lets f decide whether [HandleBatch] dead-letters a message whose outcome is
@@ -101,10 +102,13 @@ func windowOf(store any) time.Duration {
 }
 
 // checkID runs the [IDCheck] on a delivery before it is handled. It counts a
-// suspicious ID, and warns at most once a minute.
+// suspicious ID, and warns at most once a minute. It also checks the delivery's topic.
 func (h *handling) checkID(d *broker.Delivery, k Key) {
 	if h.ids == nil {
 		return
+	}
+	if warning := h.ids.topics.check(d, k); warning != "" {
+		h.warn(warning)
 	}
 	m := d.Message
 	if m.ID = k.ID; k.hasAliases() && k.origin.Content != "" {

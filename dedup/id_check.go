@@ -102,6 +102,7 @@ func (c *IDCheck) checkMessage(m *broker.Message, hashes bool) string {
 type idWatch struct {
 	once        sync.Once
 	check       *IDCheck
+	topics      topicWatch
 	seen        atomic.Uint64
 	lastWarning atomic.Int64 // when the last warning was, in nanoseconds since 1970
 	// served is set once HandleBatch has compared the store's window with the

@@ -96,7 +96,7 @@ func New[T any](d Driver[T], consumer string, o Options) *Inbox[T] {
 	if d == nil || consumer == "" {
 		panic("dedup: New needs a driver and a consumer name")
 	}
-	return &Inbox[T]{driver: d, consumer: consumer, o: o.withDefaults()}
+	return &Inbox[T]{driver: d, consumer: consumer, o: o.withDefaults(), ids: idWatch{topics: watchTopics(d, "inbox", consumer)}}
 }
 
 // Driver returns the store under the inbox.

@@ -128,7 +128,7 @@ func NewLease(d LeaseDriver, consumer string, o LeaseOptions) *Lease {
 		o.MaxResult = 64 << 10
 	}
 	attempts := Options{MaxBatch: o.MaxBatch, Attempts: o.Attempts, Backoff: o.Backoff, Rand: o.Rand}.withDefaults()
-	return &Lease{driver: aliasLeases{d}, consumer: consumer, o: o, attempts: attempts}
+	return &Lease{driver: aliasLeases{d}, consumer: consumer, o: o, attempts: attempts, ids: idWatch{topics: watchTopics(d, "lease", consumer)}}
 }
 
 // Reserve tries to reserve any number of keys, and returns a reservation for each. If a

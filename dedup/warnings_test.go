@@ -129,3 +129,49 @@ func TestServes(t *testing.T) {
 		t.Errorf("%+v", st)
 	}
 }
+
+func TestHandlerWarnsOnceIfANameHasTwoTopics(t *testing.T) {
+	from := func(topic string, hs ...broker.Header) *broker.Delivery {
+		return &broker.Delivery{Message: broker.Message{ID: "order-17", Headers: hs}, Topic: topic}
+	}
+	deadLetter := from("orders.dead", broker.Header{Key: broker.ReservedPrefix + "dead-letter-source", Value: "orders/billing"})
+	for name, c := range map[string]struct {
+		second     *broker.Delivery
+		consumer   string
+		otherStore bool
+		options    []dedup.HandlerOption
+		warnings   int
+	}{
+		"two topics":     {second: from("payments"), warnings: 1},
+		"one topic":      {second: from("orders")},
+		"unknown topic":  {second: from("")},
+		"dead letters":   {second: deadLetter},
+		"two names":      {second: from("payments"), consumer: "payments/"},
+		"two stores":     {second: from("payments"), otherStore: true},
+		"WithoutIDCheck": {second: from("payments"), options: []dedup.HandlerOption{dedup.WithoutIDCheck()}},
+		"topic in the ID": {second: from("payments"), options: []dedup.HandlerOption{
+			dedup.KeyFrom(func(d *broker.Delivery) dedup.Key { return dedup.Key{ID: d.Topic + "/" + d.ID} })}},
+		"topic as the key's consumer": {second: from("payments"), options: []dedup.HandlerOption{
+			dedup.KeyFrom(func(d *broker.Delivery) dedup.Key { return dedup.Key{Consumer: d.Topic, ID: d.ID} })}},
+	} {
+		var w warned
+		handle := func(s *fakeStore, consumer string, d *broker.Delivery) {
+			h := dedup.Handler(dedup.New(s, consumer, dedup.Options{}), func(context.Context, *fakeTx, *broker.Delivery) error { return nil }, append(c.options, w.hook())...)
+			if err := h(t.Context(), d); err != nil {
+				t.Fatal(err)
+			}
+		}
+		first := newFakeStore()
+		second := first
+		if c.otherStore {
+			second = newFakeStore()
+		}
+		for range 2 {
+			handle(first, "billing", from("orders"))
+			handle(second, c.consumer+"billing", c.second)
+		}
+		if len(w.said) != c.warnings || c.warnings > 0 && !strings.Contains(w.said[0], `"billing" receives from the topics "orders" and "payments"`) {
+			t.Errorf("%s: warnings %q", name, w.said)
+		}
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -16,11 +17,11 @@ import (
 // tables there.
 const searchPathComment = "Onceline finds this schema by search_path. Keep this comment."
 
-// schemasText describes the named schemas that exist.
+// schemasText describes the named schemas that exist, and all others that have the tables.
 const schemasText = `SELECT n.nspname::text, has_schema_privilege(n.oid, 'USAGE'), has_schema_privilege(n.oid, 'CREATE'), count(c.oid) > 0,
 		coalesce(bool_or(obj_description(c.oid, 'pg_class') = '` + searchPathComment + `'), false)
 	FROM pg_namespace n LEFT JOIN pg_class c ON c.relnamespace = n.oid AND c.relname IN ('onceline_marker', 'onceline_outbox')
-	WHERE n.nspname = ANY ($1::text::name[]) GROUP BY n.oid, n.nspname`
+	WHERE n.nspname = ANY ($1::text::name[]) OR c.oid IS NOT NULL GROUP BY n.oid, n.nspname`
 
 // schemaInfo is a row of schemasText.
 type schemaInfo struct{ exists, usable, writable, hasTables, commented bool }
@@ -30,6 +31,8 @@ type location struct {
 	schema    string // the schema that has the tables, or in which Migrate creates them
 	hasTables bool
 	first     string // the first schema that the search_path names
+	// rivals are the other schemas with tables that a process with a similar search_path would use.
+	rivals []string
 }
 
 // locate uses the search_path to find the schema of a store whose
@@ -87,6 +90,13 @@ func chooseSchema(path []string, schemas map[string]schemaInfo, mayCreateSchema 
 		find(withPublic, func(name string, s schemaInfo) bool { return s.commented || s.hasTables && name == "public" }),
 		find(path, func(_ string, s schemaInfo) bool { return s.hasTables && s.usable }))
 	if l.hasTables = l.schema != ""; l.hasTables {
+		// Tenants have tables in schemas outside each other's paths. Only public is the default of
+		// every process that lacks the setting.
+		for _, name := range slices.Sorted(maps.Keys(schemas)) {
+			if name != l.schema && schemas[name].hasTables && (l.schema == "public" || slices.Contains(withPublic, name)) {
+				l.rivals = append(l.rivals, name)
+			}
+		}
 		return l
 	}
 	// New tables go into the first usable schema of the path, like the application's own tables. A
@@ -149,6 +159,12 @@ func (c *core) resolveSchema(ctx context.Context, q querier) error {
 		if previous = c.texts(); previous.final {
 			return nil
 		}
+	}
+	if len(l.rivals) > 0 {
+		slog.Warn("dedup/postgres: another schema has the store's tables too. "+
+			"If the processes of one service use different schemas, a relay never sends the writers' messages, and consumers don't see each other's markers",
+			"tables", l.schema, "also_in", l.rivals[:min(len(l.rivals), 5)],
+			"remedy", "give every writer, relay and consumer of the service the same Options.Schema (in a URL: the parameter schema)")
 	}
 	if l.hasTables && l.schema != l.first {
 		slog.Warn("dedup/postgres: the store's tables are not in the first schema of the search_path, because they existed before or could not be created there. "+

@@ -105,6 +105,26 @@ func TestSearchPathKeepsTablesInPublic(t *testing.T) {
 	}
 }
 
+// A writer's search_path begins with its own schema, and its relay has the default.
+func TestSearchPathWarnsOfASecondSetOfTables(t *testing.T) {
+	log, server := logtest.Capture(t), start(t)
+	connect(t, server, 1).exec(t, "CREATE SCHEMA shop; CREATE SCHEMA tenant")
+	for _, c := range []struct{ path, schema, rivals string }{
+		{"shop,public", "", ""},
+		{"tenant,public", "", ""},
+		{`"$user",public`, "", "[shop tenant]"},
+		{"shop,public", "", "[public]"},
+		{"shop,tenant", "", "[public tenant]"},
+		{"shop,public", "shop", ""},
+		{"public", "public", ""},
+	} {
+		openPath(t, server, c.path, dedup.OpenOptions{Schema: c.schema})
+		if text := log.Take(); c.rivals == "" && text != "" || c.rivals != "" && strings.Count(text, c.rivals) != 1 {
+			t.Errorf("path %s and schema %q: the log has %q; want a warning only for the schemas %q", c.path, c.schema, text, c.rivals)
+		}
+	}
+}
+
 // PostgreSQL skips a schema on the search_path that is missing or that the role may not use.
 func TestSearchPathWithAnUnusableFirstSchema(t *testing.T) {
 	log, server := logtest.Capture(t), start(t)

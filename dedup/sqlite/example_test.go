@@ -29,7 +29,7 @@ func Example() {
 		log.Fatal(err)
 	}
 
-	inbox := dedup.New(store, "billing", dedup.Options{})
+	inbox := dedup.New(store, "orders/billing", dedup.Options{})
 	for range 2 {
 		outcome, err := inbox.Once(ctx, dedup.Key{ID: "order-17"}, func(ctx context.Context, tx *sql.Tx) error {
 			_, err := tx.ExecContext(ctx, "INSERT INTO invoices VALUES ('order-17')")

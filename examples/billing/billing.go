@@ -35,5 +35,5 @@ func Naive(db *dedup.DB) broker.Handler {
 
 // WithInbox charges once for each message.
 func WithInbox(db *dedup.DB) broker.Handler {
-	return dedup.Handler(dedup.New(db, "billing", dedup.Options{}), charge)
+	return dedup.Handler(dedup.New(db, "orders/billing", dedup.Options{}), charge)
 }

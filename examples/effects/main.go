@@ -94,7 +94,7 @@ func placeOrder(ctx context.Context, outbox *dedup.Outbox[*sql.Tx], order, custo
 
 // bill writes one invoice for each order, until ctx ends.
 func bill(ctx context.Context, store *dedup.DB, receiver broker.Receiver) error {
-	inbox := dedup.New(store, "billing", dedup.Options{})
+	inbox := dedup.New(store, "orders/billing", dedup.Options{})
 	handler := dedup.Handler(inbox, func(ctx context.Context, tx *sql.Tx, d *broker.Delivery) error {
 		_, err := tx.ExecContext(ctx, "INSERT INTO invoices (order_id) VALUES ($1)", string(d.Body))
 		return err

@@ -61,7 +61,9 @@ func run(ctx context.Context, c config, listener net.Listener) error {
 	relay := dedup.NewRelay(db, billing.Topic, publisher, dedup.RelayOptions{})
 	outbox := dedup.NewOutbox(db, billing.Topic, dedup.OutboxOptions{Wake: relay.Wake})
 	defer closeSoon(outbox)
-	handler := dedup.Handler(dedup.New(db, billing.Group, dedup.Options{}), c.bill)
+	// An inbox compares IDs across all its messages, so each topic and group gets its own.
+	inbox := dedup.New(db, billing.Topic+"/"+billing.Group, dedup.Options{})
+	handler := dedup.Handler(inbox, c.bill)
 	handler = telemetry.GroupHandler(billing, handler)
 
 	parts, ctx := errgroup.WithContext(ctx)

@@ -44,7 +44,7 @@ func Example() {
 		return err
 	}
 	handler := router.AddConsumerHandler("billing", "orders", subscriber, bill)
-	handler.AddMiddleware(onceline.Inbox(dedup.New(db, "billing", dedup.Options{})))
+	handler.AddMiddleware(onceline.Inbox(dedup.New(db, "orders/billing", dedup.Options{})))
 
 	// The subscriber delivers the next message only after an ack. So both copies of the order
 	// have been handled when the last message arrives.

@@ -77,7 +77,7 @@ func deliveryOf(msg *message.Message, r *received) *broker.Delivery {
 	if r != nil && r.delivery.ID == msg.UUID {
 		return r.delivery
 	}
-	return &broker.Delivery{Message: broker.Message{ID: msg.UUID, Body: msg.Payload, Headers: headersOf(msg.Metadata)}}
+	return &broker.Delivery{Message: broker.Message{ID: msg.UUID, Body: msg.Payload, Headers: headersOf(msg.Metadata)}, Topic: message.SubscribeTopicFromCtx(msg.Context())}
 }
 
 // runInTransaction calls next with a copy of the message in ctx, so that the handler can't ack
