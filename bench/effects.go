@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -12,7 +13,7 @@ import (
 
 // An effectRow is one workload of the "Outbox and inbox" table. It compares
 // Onceline's outbox or inbox with hand-written code that does the same work, on
-// PostgreSQL and NATS.
+// a database and NATS.
 type effectRow struct {
 	name, title string
 	metric      metric
@@ -29,15 +30,23 @@ var allEffectRows = slices.Concat(relayRows, inboxRows, []effectRow{endToEndRow}
 // effectSettings are the flags that apply only to the "Outbox and inbox" table.
 type effectSettings struct {
 	rows            []effectRow
+	database        int // an index into databases
 	databaseRTT     time.Duration
 	relays, delayed int
+}
+
+func (s *effectSettings) setDatabase(name string) error {
+	if s.database = slices.IndexFunc(databases, func(d database) bool { return d.name == name }); s.database < 0 {
+		return errors.New("want postgres, mysql or mariadb")
+	}
+	return nil
 }
 
 // runEffects measures the rows, writes their table, and reports whether all succeeded.
 func runEffects(ctx context.Context, w io.Writer, s settings) bool {
 	var servers []*server
 	var versions []string
-	for _, sys := range []system{postgresSystem, natsSystem} {
+	for _, sys := range []system{databases[s.effects.database].system, natsSystem} {
 		srv, err := launch(sys)
 		if err != nil {
 			fmt.Fprintf(w, "- Failed: %s: %v\n", sys.title, err)

@@ -4,11 +4,9 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"fmt"
 	"slices"
 	"sync/atomic"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/onceline/onceline/broker"
@@ -31,9 +29,6 @@ const inboxTransactions = 8
 // returns their rate in messages per second. It also checks that each message
 // produced exactly one invoice.
 func (t *effectTrial) timeInbox(ctx context.Context, n int, applied *atomic.Int64, loops ...func(context.Context) error) (float64, error) {
-	if _, err := t.pool.Exec(ctx, "CREATE TABLE invoices (id text NOT NULL); CREATE TABLE inbox (id text PRIMARY KEY)"); err != nil {
-		return 0, err
-	}
 	publisher, err := t.conn.OpenPublisher(ctx, t.entity.Topic)
 	if err != nil {
 		return 0, err
@@ -51,12 +46,7 @@ func (t *effectTrial) timeInbox(ctx context.Context, n int, applied *atomic.Int6
 	if err != nil {
 		return 0, err
 	}
-	var all, distinct int
-	err = t.pool.QueryRow(ctx, "SELECT count(*), count(DISTINCT id) FROM invoices").Scan(&all, &distinct)
-	if err == nil && (all != n || distinct != n) {
-		err = fmt.Errorf("%d messages have %d invoices, of which %d are distinct", n, all, distinct)
-	}
-	return rate, err
+	return rate, t.checkInvoices(ctx, n)
 }
 
 func inbox(messages, workers int, options ...dedup.HandlerOption) measurement {
@@ -66,7 +56,7 @@ func inbox(messages, workers int, options ...dedup.HandlerOption) measurement {
 			return 0, err
 		}
 		handler := dedup.Handler(dedup.New(t.db, "billing", dedup.Options{}), func(ctx context.Context, tx *sql.Tx, d *broker.Delivery) error {
-			_, err := tx.ExecContext(ctx, addInvoice, d.ID)
+			_, err := tx.ExecContext(ctx, t.sql.addInvoice, d.ID)
 			return err
 		}, options...)
 		var applied atomic.Int64
@@ -82,8 +72,8 @@ func inbox(messages, workers int, options ...dedup.HandlerOption) measurement {
 	}
 }
 
-// inboxByHand returns a measurement of an inbox written directly with pgx and
-// the NATS client. Each worker takes up to size waiting messages, and commits
+// inboxByHand returns a measurement of an inbox written directly with the
+// database's driver and the NATS client. Each worker takes up to size waiting messages, and commits
 // their markers and effects together. It sets no timeouts and no savepoints.
 func inboxByHand(messages, size int) measurement {
 	return func(ctx context.Context, t *effectTrial) (float64, error) {
@@ -147,14 +137,5 @@ func (t *effectTrial) applyByHand(ctx context.Context, batch []jetstream.Msg) (i
 	for i, m := range batch {
 		ids[i] = m.Headers().Get(jetstream.MsgIDHeader)
 	}
-	var fresh []string
-	err := pgx.BeginFunc(ctx, t.pool, func(tx pgx.Tx) (err error) {
-		rows, _ := tx.Query(ctx, "INSERT INTO inbox SELECT unnest($1::text[]) ON CONFLICT DO NOTHING RETURNING id", ids) // CollectRows returns the error
-		fresh, err = pgx.CollectRows(rows, pgx.RowTo[string])
-		for i := 0; i < len(fresh) && err == nil; i++ {
-			_, err = tx.Exec(ctx, addInvoice, fresh[i])
-		}
-		return err
-	})
-	return len(fresh), err
+	return t.hand.apply(ctx, ids)
 }

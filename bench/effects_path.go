@@ -3,12 +3,9 @@ package main
 import (
 	"context"
 	"database/sql"
-	"errors"
-	"fmt"
 	"slices"
 	"sync/atomic"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/onceline/onceline/broker"
@@ -23,9 +20,6 @@ var endToEndRow = effectRow{name: "end-to-end", title: "From commit to effect, 8
 const (
 	pathMessages = 4000
 	pathWorkers  = 8 // writers, and also consumers
-	pathTables   = "CREATE TABLE orders (id text NOT NULL); CREATE TABLE invoices (id text NOT NULL)"
-	addOrder     = "INSERT INTO orders VALUES ($1)"
-	addInvoice   = "INSERT INTO invoices VALUES ($1)"
 )
 
 // timePath measures messages per second from the producer's commit to the
@@ -33,9 +27,6 @@ const (
 // orders, and runs loops, which are the relays and consumers. It then checks
 // that each order has exactly one invoice.
 func (t *effectTrial) timePath(ctx context.Context, write func(context.Context, broker.Message) error, applied *atomic.Int64, loops ...func(context.Context) error) (float64, error) {
-	if _, err := t.pool.Exec(ctx, pathTables); err != nil {
-		return 0, err
-	}
 	n := t.count(pathMessages)
 	var next atomic.Int64
 	writer := func(ctx context.Context) (err error) {
@@ -48,12 +39,7 @@ func (t *effectTrial) timePath(ctx context.Context, write func(context.Context, 
 	if err != nil {
 		return 0, err
 	}
-	var all, distinct int
-	err = t.pool.QueryRow(ctx, "SELECT count(*), count(DISTINCT id) FROM invoices").Scan(&all, &distinct)
-	if err == nil && (all != n || distinct != n) {
-		err = fmt.Errorf("%d orders have %d invoices, of which %d are distinct", n, all, distinct)
-	}
-	return rate, err
+	return rate, t.checkInvoices(ctx, n)
 }
 
 func endToEnd(ctx context.Context, t *effectTrial) (float64, error) {
@@ -66,7 +52,7 @@ func endToEnd(ctx context.Context, t *effectTrial) (float64, error) {
 		return 0, err
 	}
 	handler := dedup.Handler(dedup.New(t.db, "billing", dedup.Options{}), func(ctx context.Context, tx *sql.Tx, d *broker.Delivery) error {
-		_, err := tx.ExecContext(ctx, addInvoice, d.ID)
+		_, err := tx.ExecContext(ctx, t.sql.addInvoice, d.ID)
 		return err
 	})
 	var applied atomic.Int64
@@ -82,7 +68,7 @@ func endToEnd(ctx context.Context, t *effectTrial) (float64, error) {
 	outbox := dedup.NewOutbox(t.db, t.entity.Topic, dedup.OutboxOptions{})
 	return t.timePath(ctx, func(ctx context.Context, m broker.Message) error {
 		return outbox.InTx(ctx, func(tx *sql.Tx) error {
-			if _, err := tx.ExecContext(ctx, addOrder, m.ID); err != nil {
+			if _, err := tx.ExecContext(ctx, t.sql.addOrder, m.ID); err != nil {
 				return err
 			}
 			return outbox.AddTx(ctx, tx, m)
@@ -91,9 +77,6 @@ func endToEnd(ctx context.Context, t *effectTrial) (float64, error) {
 }
 
 func endToEndByHand(ctx context.Context, t *effectTrial) (float64, error) {
-	if _, err := t.pool.Exec(ctx, handOutboxTable+"; CREATE TABLE inbox (id text PRIMARY KEY)"); err != nil {
-		return 0, err
-	}
 	consumer, err := t.js.CreateConsumer(ctx, t.entity.Topic, jetstream.ConsumerConfig{Durable: "hand", MaxAckPending: window})
 	if err != nil {
 		return 0, err
@@ -106,15 +89,7 @@ func endToEndByHand(ctx context.Context, t *effectTrial) (float64, error) {
 	defer running.Stop()
 	var sent, applied atomic.Int64
 	apply := func(ctx context.Context, m jetstream.Msg) error {
-		id := m.Headers().Get(jetstream.MsgIDHeader)
-		err := pgx.BeginFunc(ctx, t.pool, func(tx pgx.Tx) error {
-			tag, err := tx.Exec(ctx, "INSERT INTO inbox VALUES ($1) ON CONFLICT DO NOTHING", id)
-			if err == nil && tag.RowsAffected() == 1 {
-				_, err = tx.Exec(ctx, addInvoice, id)
-			}
-			return err
-		})
-		if err != nil {
+		if _, err := t.applyByHand(ctx, []jetstream.Msg{m}); err != nil {
 			return err
 		}
 		applied.Add(1)
@@ -131,11 +106,5 @@ func endToEndByHand(ctx context.Context, t *effectTrial) (float64, error) {
 		}
 		return err
 	}
-	return t.timePath(ctx, func(ctx context.Context, m broker.Message) error {
-		return pgx.BeginFunc(ctx, t.pool, func(tx pgx.Tx) error {
-			_, orderErr := tx.Exec(ctx, addOrder, m.ID)
-			_, err := tx.Exec(ctx, "INSERT INTO outbox (key, body) VALUES ($1, $2)", m.Key, m.Body)
-			return errors.Join(orderErr, err)
-		})
-	}, &applied, append(slices.Repeat([]func(context.Context) error{worker}, pathWorkers), t.handRelay(&sent))...)
+	return t.timePath(ctx, t.hand.order, &applied, append(slices.Repeat([]func(context.Context) error{worker}, pathWorkers), t.handRelay(&sent))...)
 }

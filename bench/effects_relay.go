@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -86,17 +86,21 @@ func (t *effectTrial) fillOutbox(ctx context.Context, first, n, keys int, notBef
 // fillDelayed adds n rows that are due in three days to an empty outbox. It adds a thousand through
 // the outbox and copies them with SQL, which is several times faster.
 func (t *effectTrial) fillDelayed(ctx context.Context, first, n, keys int) error {
-	const columns = "topic, lane, hash, at, id, key, meta, body, due, added"
 	originals := min(n, 1000)
 	if err := t.fillOutbox(ctx, first, originals, keys, time.Now().Add(72*time.Hour)); err != nil {
 		return err
 	}
-	copied, err := t.pool.Exec(ctx, "INSERT INTO onceline_outbox ("+columns+") SELECT "+columns+
-		" FROM generate_series(1, $1::int) i JOIN onceline_outbox ON seq = i % 1000 + 1", n-originals)
-	if err == nil && copied.RowsAffected() != int64(n-originals) {
-		return fmt.Errorf("copied %d delayed rows instead of %d", copied.RowsAffected(), n-originals)
+	return t.repeatRows(ctx, "onceline_outbox", t.sql.outboxColumns, originals, n)
+}
+
+// repeatRows copies the given columns of a table's rows, until the table has grown from have rows to want.
+func (t *effectTrial) repeatRows(ctx context.Context, table, columns string, have, want int) error {
+	for ; have < want; have *= 2 {
+		if err := t.exec(ctx, fmt.Sprintf("INSERT INTO %[1]s (%[2]s) SELECT %[2]s FROM %[1]s LIMIT %[3]d", table, columns, want-have)); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 func (l relayLoad) onceline(ctx context.Context, t *effectTrial) (float64, error) {
@@ -104,7 +108,7 @@ func (l relayLoad) onceline(ctx context.Context, t *effectTrial) (float64, error
 	loops, sent, err := t.relays(ctx)
 	err = errors.Join(err, t.fillDelayed(ctx, n, l.delayedRows(t), l.keys), t.fillOutbox(ctx, 0, n, l.keys, time.Time{}))
 	if err == nil {
-		_, err = t.pool.Exec(ctx, "VACUUM ANALYZE onceline_outbox")
+		err = t.exec(ctx, t.sql.analyze+"onceline_outbox")
 	}
 	if err != nil {
 		return 0, err
@@ -113,18 +117,19 @@ func (l relayLoad) onceline(ctx context.Context, t *effectTrial) (float64, error
 	return rate, errors.Join(err, t.checkStream(ctx, n))
 }
 
-const handOutboxTable = `CREATE TABLE outbox (id bigserial PRIMARY KEY, due timestamptz NOT NULL DEFAULT now(), key text NOT NULL, body bytea NOT NULL);
-	CREATE INDEX ON outbox (due, id)`
-
 func (l relayLoad) byHand(ctx context.Context, t *effectTrial) (float64, error) {
-	n, body := t.count(relayBacklog), make([]byte, t.size)
-	exec := func(query string, args ...any) error {
-		_, err := t.pool.Exec(ctx, query, args...)
-		return err
+	n, rows := t.count(relayBacklog), make([]string, 1000)
+	for i := range rows {
+		rows[i] = fmt.Sprintf("('%s', '%s')", t.message(i, l.keys).Key, strings.Repeat("x", t.size))
 	}
-	const fill = `INSERT INTO outbox (due, key, body) SELECT now() + $1::int * interval '1 day', coalesce((i % nullif($2::int, 0))::text, ''), $3::bytea
-		FROM generate_series(1, $4::int) i`
-	if err := errors.Join(exec(handOutboxTable), exec(fill, 3, l.keys, body, l.delayedRows(t)), exec(fill, 0, l.keys, body, n), exec("VACUUM ANALYZE outbox")); err != nil {
+	// The delayed rows come first. The backlog is what remains after they have been postponed.
+	delayed := l.delayedRows(t)
+	originals := min(len(rows), delayed+n)
+	if err := errors.Join(
+		t.exec(ctx, "INSERT INTO outbox (ordering_key, body) VALUES "+strings.Join(rows[:originals], ", ")),
+		t.repeatRows(ctx, "outbox", "ordering_key, body", originals, delayed+n),
+		t.exec(ctx, fmt.Sprintf("UPDATE outbox SET due = due + INTERVAL '3' DAY WHERE id IN (SELECT id FROM (SELECT id FROM outbox ORDER BY id LIMIT %d) oldest)", delayed),
+			t.sql.analyze+"outbox")); err != nil {
 		return 0, err
 	}
 	var sent atomic.Int64
@@ -132,8 +137,8 @@ func (l relayLoad) byHand(ctx context.Context, t *effectTrial) (float64, error) 
 	return rate, errors.Join(err, t.checkStream(ctx, n))
 }
 
-// handRelay returns a hand-written relay loop. The loop needs three database
-// round trips for 1,000 rows, and publishes them all before it waits for a
+// handRelay returns a hand-written relay loop. The loop takes 1,000 rows in one
+// transaction, and publishes them all before it waits for a
 // confirmation. It polls every 10 ms. Unlike Onceline's relay, it can reorder
 // the messages of a key if a publish fails, and it resends a message even after
 // the broker's dedup window has expired.
@@ -141,22 +146,16 @@ func (t *effectTrial) handRelay(sent *atomic.Int64) func(context.Context) error 
 	return func(ctx context.Context) error {
 		for ctx.Err() == nil {
 			var futures []jetstream.PubAckFuture
-			err := pgx.BeginFunc(ctx, t.pool, func(tx pgx.Tx) error {
-				var id int64
-				var key string
-				var body []byte
-				rows, _ := tx.Query(ctx, `WITH batch AS (DELETE FROM outbox WHERE ctid = ANY (ARRAY(
-					SELECT ctid FROM outbox WHERE due <= now() ORDER BY due, id LIMIT 1000 FOR UPDATE SKIP LOCKED)) RETURNING id, key, body)
-					SELECT * FROM batch ORDER BY id`)
-				_, err := pgx.ForEachRow(rows, []any{&id, &key, &body}, func() error {
-					header := nats.Header{jetstream.MsgIDHeader: {strconv.FormatInt(id, 10)}}
-					if key != "" {
-						header.Set("key", key)
-					}
-					future, err := t.js.PublishMsgAsync(&nats.Msg{Subject: t.entity.Topic, Header: header, Data: body})
-					futures = append(futures, future)
-					return err
-				})
+			publish := func(id int64, key string, body []byte) error {
+				header := nats.Header{jetstream.MsgIDHeader: {strconv.FormatInt(id, 10)}}
+				if key != "" {
+					header.Set("key", key)
+				}
+				future, err := t.js.PublishMsgAsync(&nats.Msg{Subject: t.entity.Topic, Header: header, Data: body})
+				futures = append(futures, future)
+				return err
+			}
+			err := t.hand.relay(ctx, publish, func() (err error) {
 				for i := 0; i < len(futures) && err == nil; i++ {
 					select {
 					case <-futures[i].Ok():

@@ -11,17 +11,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
-	_ "github.com/onceline/onceline/dedup/postgres"
-	"github.com/onceline/onceline/localstack/servers"
 )
-
-var postgresSystem = system{name: "postgres", title: "PostgreSQL", startDatabase: servers.StartPostgres}
 
 // An effectTrial is one measurement on empty tables and a new topic. The proxies add network
 // delay only during a call of [effectTrial.timed], or after setDelays(true).
@@ -30,11 +25,12 @@ type effectTrial struct {
 	database, broker *server
 	rtt              time.Duration
 
+	sql      *dialect
 	entity   broker.Entity
 	conn     broker.Conn // Onceline's clients
 	db       *dedup.DB
 	js       jetstream.JetStream // the peer's clients
-	pool     *pgxpool.Pool
+	hand     handStore
 	peakHeap uint64 // bytes of heap objects, sampled during timed
 }
 
@@ -47,17 +43,18 @@ func (t *effectTrial) run(ctx context.Context, measure measurement) (_ float64, 
 	effectTrials++
 	t.entity = broker.Entity{Topic: fmt.Sprint("effects", effectTrials), Group: "bench"}
 	natsURL := "nats://" + t.broker.Address
-	if t.pool, err = pgxpool.New(ctx, t.database.URL+"&pool_max_conns=20"); err != nil {
+	t.sql = databases[t.effects.database].dialect
+	if t.hand, err = t.sql.open(ctx, t.database.URL); err != nil {
 		return 0, err
 	}
-	defer t.pool.Close()
-	if _, err := t.pool.Exec(ctx, "DROP SCHEMA public CASCADE; CREATE SCHEMA public"); err != nil {
-		return 0, err
-	}
-	if t.db, err = dedup.Open(ctx, t.database.URL, dedup.OpenOptions{}); err != nil {
+	defer t.hand.close()
+	if t.db, err = dedup.Open(ctx, t.database.URL+t.sql.parameters, dedup.OpenOptions{}); err != nil {
 		return 0, err
 	}
 	defer t.db.Close()
+	if err := t.exec(ctx, t.sql.tables...); err != nil {
+		return 0, err
+	}
 	if t.conn, err = broker.Open(ctx, natsURL); err != nil {
 		return 0, err
 	}
@@ -75,6 +72,26 @@ func (t *effectTrial) run(ctx context.Context, measure measurement) (_ float64, 
 	}
 	defer t.js.DeleteStream(ctx, t.entity.Topic)
 	return measure(ctx, t)
+}
+
+// exec runs statements that prepare a measurement.
+func (t *effectTrial) exec(ctx context.Context, statements ...string) error {
+	for _, statement := range statements {
+		if _, err := t.db.SQL.ExecContext(ctx, statement); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkInvoices reports an error unless each of n messages has exactly one invoice.
+func (t *effectTrial) checkInvoices(ctx context.Context, n int) error {
+	var all, distinct int
+	err := t.db.SQL.QueryRowContext(ctx, "SELECT count(*), count(DISTINCT id) FROM invoices").Scan(&all, &distinct)
+	if err == nil && (all != n || distinct != n) {
+		err = fmt.Errorf("%d messages have %d invoices, of which %d are distinct", n, all, distinct)
+	}
+	return err
 }
 
 // count returns the number of messages to use in a measurement. That is the

@@ -112,6 +112,7 @@ func parseFlags() (s settings, err error) {
 	brokers := flag.String("brokers", "nats,kafka,rabbitmq,pubsub,sqs,servicebus", "brokers to measure")
 	rows := flag.String("rows", "receive,receive-far,publish,busy,latency,ordered,parallel-keys", "rows to measure")
 	effects := flag.String("effects", "all", "outbox and inbox rows to measure; without -brokers or -rows, no other rows run")
+	flag.Func("db", "database of the outbox and inbox rows: postgres (the default), mysql or mariadb", s.effects.setDatabase)
 	flag.DurationVar(&s.effects.databaseRTT, "db-rtt", time.Millisecond, "round trip to the database")
 	flag.IntVar(&s.effects.relays, "relays", 1, "Onceline relays that share the outbox, 1 to 8")
 	flag.IntVar(&s.effects.delayed, "delayed", 200_000, "delayed rows of the row relay-delayed")

@@ -69,7 +69,7 @@ func (s system) startServer(ctx context.Context) (_ closer, address, version str
 func serve(name string) error {
 	signal.Ignore(os.Interrupt, syscall.SIGPIPE) // always reach the clean-up below
 	out := json.NewEncoder(os.Stdout)
-	systems, err := choose("server", name, append(allSystems, postgresSystem), func(s system) string { return s.name })
+	systems, err := choose("server", name, append(allSystems, databaseSystems()...), func(s system) string { return s.name })
 	if err != nil {
 		return err
 	}

@@ -54,8 +54,16 @@ func launch[S interface{ Close(context.Context) error }](t *testing.T, start fun
 	return s
 }
 
-func startPostgres(t *testing.T) *servers.Database {
-	return launch(t, func(ctx context.Context) (*servers.Database, error) { return servers.StartPostgres(ctx) })
+// startDatabase starts the database that ONCELINE_DEPLOYMENT names. Any other value means PostgreSQL.
+func startDatabase(t *testing.T) *servers.Database {
+	start := servers.StartPostgres
+	switch os.Getenv("ONCELINE_DEPLOYMENT") {
+	case "mysql":
+		start = servers.StartMySQL
+	case "mariadb":
+		start = servers.StartMariaDB
+	}
+	return launch(t, func(ctx context.Context) (*servers.Database, error) { return start(ctx) })
 }
 
 func startNATS(t *testing.T) cluster {

@@ -1,6 +1,7 @@
 package deployment_test
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -70,7 +71,7 @@ func (d *deployment) scaleOut() {
 		d.t.Run("a new replica's share", func(t *testing.T) { t.Skip("exempt: the queue has a single active consumer") })
 		return
 	}
-	d.await(r.Name+" has a share of the work", func() bool { return d.count("SELECT count(*) FROM effect WHERE consumer = $1", r.Name) >= keys })
+	d.await(r.Name+" has a share of the work", func() bool { return d.count("SELECT count(*) FROM effect WHERE consumer = '"+r.Name+"'") >= keys })
 }
 
 // busiest returns the oldest relay, and the consumer that handled the latest message.
@@ -120,7 +121,7 @@ func (d *deployment) killNode(offset int) {
 // outage fails every handler until a consumer reports that it makes no progress.
 func (d *deployment) outage() {
 	setUp := func(up bool) {
-		_, err := d.db.ExecContext(d.t.Context(), "UPDATE dependency SET up = $1", up)
+		_, err := d.db.ExecContext(d.t.Context(), fmt.Sprint("UPDATE dependency SET up = ", up))
 		check(d.t, err)
 	}
 	d.await("every consumer is healthy", func() bool { return !d.anyUnhealthy() })

@@ -49,18 +49,19 @@ type deployment struct {
 
 func deploy(t *testing.T, v variant) *deployment {
 	ctx := t.Context()
-	d := &deployment{variant: v, t: t, databaseURL: startPostgres(t).URL(), cluster: v.start(t), began: time.Now(),
+	d := &deployment{variant: v, t: t, databaseURL: startDatabase(t).URL(), cluster: v.start(t), began: time.Now(),
 		spawned: map[role]int{}, kinds: map[string]int{}, dead: map[string]string{}}
 	d.entity.Topic, d.entity.Group, d.entity.DeadLetter = topic, group, "orders-dead"
 	t.Cleanup(d.printLog)
 
-	db, store, err := openStore(d.databaseURL)
+	store, err := openStore(ctx, d.databaseURL)
 	check(t, err)
-	t.Cleanup(func() { check(t, db.Close()) })
-	check(t, store.Migrate(ctx))
-	_, err = db.ExecContext(ctx, schema)
-	check(t, err)
-	d.db, d.outbox = db, dedup.NewOutbox(store, topic, dedup.OutboxOptions{})
+	t.Cleanup(func() { check(t, store.Close()) })
+	for _, statement := range schema {
+		_, err = store.SQL.ExecContext(ctx, statement)
+		check(t, err)
+	}
+	d.db, d.outbox = store.SQL, dedup.NewOutbox(store, topic, dedup.OutboxOptions{})
 	t.Cleanup(func() { check(t, d.outbox.Close(context.Background())) })
 
 	conn, err := broker.Open(ctx, d.cluster.url+"?"+v.query)
@@ -126,8 +127,8 @@ func (d *deployment) write(n int, kind string) {
 	check(d.t, d.outbox.InTx(d.t.Context(), func(tx *sql.Tx) error { return d.outbox.AddTx(d.t.Context(), tx, msgs...) }))
 }
 
-func (d *deployment) count(query string, args ...any) (n int) {
-	check(d.t, d.db.QueryRowContext(d.t.Context(), query, args...).Scan(&n))
+func (d *deployment) count(query string) (n int) {
+	check(d.t, d.db.QueryRowContext(d.t.Context(), query).Scan(&n))
 	return n
 }
 
@@ -195,7 +196,7 @@ func (d *deployment) checkEffects() {
 		d.t.Fatalf("%d healthy messages have %d effects", d.kinds[healthy], effects)
 	}
 	const firstOvertaken = `SELECT coalesce(min(id), 0) FROM
-		(SELECT id::int, lag(id::int) OVER (PARTITION BY key ORDER BY n) AS previous FROM effect) e WHERE id < previous`
+		(SELECT id, lag(id) OVER (PARTITION BY ordering_key ORDER BY n) AS previous FROM effect) e WHERE id < previous`
 	if id := d.count(firstOvertaken); id > 0 && d.can.Has(broker.KeyOrder) {
 		d.t.Fatalf("message %d took effect after a later one of its key", id)
 	}

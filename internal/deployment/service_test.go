@@ -6,20 +6,20 @@ import (
 	"database/sql"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"sync"
 	"testing"
 	"time"
 
-	_ "github.com/jackc/pgx/v5/stdlib"
-
 	_ "github.com/onceline/onceline/adapters/kafka"
 	_ "github.com/onceline/onceline/adapters/nats"
 	_ "github.com/onceline/onceline/adapters/rabbitmq"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
-	"github.com/onceline/onceline/dedup/postgres"
+	_ "github.com/onceline/onceline/dedup/mysql"
+	_ "github.com/onceline/onceline/dedup/postgres"
 	"github.com/onceline/onceline/internal/process"
 	"github.com/onceline/onceline/internal/sleep"
 	"github.com/onceline/onceline/localstack"
@@ -35,10 +35,12 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-const schema = `
-CREATE TABLE effect (n bigserial PRIMARY KEY, id text NOT NULL, key text NOT NULL, consumer text NOT NULL);
-CREATE TABLE dependency (up boolean NOT NULL);
-INSERT INTO dependency VALUES (true)`
+// schema has the service's own tables, in SQL that PostgreSQL and MySQL share.
+var schema = []string{
+	"CREATE TABLE effect (n serial, id int NOT NULL, ordering_key varchar(40) NOT NULL, consumer varchar(40) NOT NULL)",
+	"CREATE TABLE dependency (up boolean NOT NULL)",
+	"INSERT INTO dependency VALUES (true)",
+}
 
 // The body of a message tells the handler what to do.
 const (
@@ -89,15 +91,8 @@ func emit(e event) {
 
 func report(err error) { emit(event{Error: err.Error()}) }
 
-func openStore(url string) (*sql.DB, *postgres.SQL, error) {
-	db, err := sql.Open("pgx", url)
-	if err != nil {
-		return nil, nil, err
-	}
-	db.SetMaxOpenConns(10)
-	db.SetMaxIdleConns(10)
-	store, err := postgres.NewSQL(db, postgres.Options{IdleTimeout: idleTimeout})
-	return db, store, err
+func openStore(ctx context.Context, url string) (*dedup.DB, error) {
+	return dedup.Open(ctx, url, dedup.OpenOptions{MaxConns: 10, IdleTimeout: idleTimeout})
 }
 
 // run serves until standard input ends, and then shuts down gracefully.
@@ -107,11 +102,11 @@ func (t task) run() error {
 		defer stop()
 		_, _ = io.Copy(io.Discard, os.Stdin) // an error also means that the input has ended
 	}()
-	db, store, err := openStore(t.Database)
+	store, err := openStore(ctx, t.Database)
 	if err != nil {
 		return err
 	}
-	defer db.Close()
+	defer store.Close()
 	conn, err := broker.Open(ctx, t.Broker)
 	if err != nil {
 		return err
@@ -143,9 +138,12 @@ func (t task) run() error {
 }
 
 func (t task) applyEffect(ctx context.Context, tx *sql.Tx, d *broker.Delivery) error {
+	// The values are literals, because the databases have different placeholders.
+	if _, err := tx.ExecContext(ctx, fmt.Sprintf("INSERT INTO effect (id, ordering_key, consumer) VALUES (%s, '%s', '%s')", d.ID, d.Key, t.Name)); err != nil {
+		return err
+	}
 	var up bool
-	err := tx.QueryRowContext(ctx, "INSERT INTO effect (id, key, consumer) VALUES ($1, $2, $3) RETURNING (SELECT up FROM dependency)", d.ID, d.Key, t.Name).Scan(&up)
-	if err != nil {
+	if err := tx.QueryRowContext(ctx, "SELECT up FROM dependency").Scan(&up); err != nil {
 		return err
 	}
 	sleep.For(ctx, handlerTime)

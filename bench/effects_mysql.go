@@ -1,0 +1,140 @@
+package main
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"strings"
+
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/dedup/mysql"
+)
+
+const (
+	mysqlAddOrder   = "INSERT INTO orders VALUES (?)"
+	mysqlAddInvoice = "INSERT INTO invoices VALUES (?)"
+	// mysqlParameters saves both contenders the round trip that prepares each statement.
+	mysqlParameters = "?interpolateParams=true"
+)
+
+var mysqlDialect = dialect{
+	open: openHandMySQL, parameters: mysqlParameters,
+	tables: []string{
+		"CREATE TABLE orders (id varbinary(64) NOT NULL)",
+		"CREATE TABLE invoices (id varbinary(64) NOT NULL)",
+		"CREATE TABLE inbox (id varbinary(64) PRIMARY KEY)",
+		`CREATE TABLE outbox (id bigint AUTO_INCREMENT PRIMARY KEY, due datetime(6) NOT NULL DEFAULT now(6), ordering_key varbinary(64) NOT NULL,
+			body longblob NOT NULL, KEY (due, id))`,
+	},
+	addOrder: mysqlAddOrder, addInvoice: mysqlAddInvoice,
+	outboxColumns: "topic, lane, hash, at, id, ordering, meta, body, due, added",
+	analyze:       "ANALYZE TABLE ",
+}
+
+// handMySQL is a [handStore] that uses database/sql directly.
+type handMySQL struct{ db *sql.DB }
+
+func openHandMySQL(ctx context.Context, url string) (handStore, error) {
+	config, err := mysql.ParseURL(url + mysqlParameters)
+	if err != nil {
+		return nil, err
+	}
+	db, err := sql.Open("mysql", config.FormatDSN())
+	if err != nil {
+		return nil, err
+	}
+	db.SetMaxOpenConns(20)
+	db.SetMaxIdleConns(20)
+	for _, statement := range []string{"DROP DATABASE ", "CREATE DATABASE ", "USE "} { // on the pool's only connection so far
+		if _, err := db.ExecContext(ctx, statement+config.DBName); err != nil {
+			return nil, errors.Join(err, db.Close())
+		}
+	}
+	return handMySQL{db}, nil
+}
+
+func (h handMySQL) close() { h.db.Close() }
+
+func (h handMySQL) transact(ctx context.Context, o *sql.TxOptions, f func(tx *sql.Tx) error) error {
+	tx, err := h.db.BeginTx(ctx, o)
+	if err != nil {
+		return err
+	}
+	defer tx.Rollback()
+	if err := f(tx); err != nil {
+		return err
+	}
+	return tx.Commit()
+}
+
+func (h handMySQL) order(ctx context.Context, m broker.Message) error {
+	return h.transact(ctx, nil, func(tx *sql.Tx) error {
+		_, orderErr := tx.ExecContext(ctx, mysqlAddOrder, m.ID)
+		_, err := tx.ExecContext(ctx, "INSERT INTO outbox (ordering_key, body) VALUES (?, ?)", m.Key, m.Body)
+		return errors.Join(orderErr, err)
+	})
+}
+
+// relay takes five round trips. At the default isolation level, its gap locks would block the writers.
+func (h handMySQL) relay(ctx context.Context, publish func(id int64, key string, body []byte) error, confirm func() error) error {
+	return h.transact(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted}, func(tx *sql.Tx) error {
+		rows, err := tx.QueryContext(ctx, "SELECT id, ordering_key, body FROM outbox WHERE due <= now(6) ORDER BY due, id LIMIT 1000 FOR UPDATE SKIP LOCKED")
+		if err != nil {
+			return err
+		}
+		defer rows.Close()
+		var ids []any
+		for rows.Next() {
+			var id int64
+			var key string
+			var body []byte
+			if err := rows.Scan(&id, &key, &body); err != nil {
+				return err
+			}
+			if err := publish(id, key, body); err != nil {
+				return err
+			}
+			ids = append(ids, id)
+		}
+		if err := rows.Err(); err != nil || len(ids) == 0 {
+			return err
+		}
+		if _, err := tx.ExecContext(ctx, "DELETE FROM outbox WHERE id IN (?"+strings.Repeat(", ?", len(ids)-1)+")", ids...); err != nil {
+			return err
+		}
+		return confirm()
+	})
+}
+
+// apply inserts all markers at once. MySQL doesn't report which were new, so if only some were, it
+// starts over with one transaction for each ID.
+func (h handMySQL) apply(ctx context.Context, ids []string) (fresh int, err error) {
+	args := make([]any, len(ids))
+	for i, id := range ids {
+		args[i] = id
+	}
+	errDuplicate := errors.New("an ID has a marker")
+	err = h.transact(ctx, nil, func(tx *sql.Tx) error {
+		result, err := tx.ExecContext(ctx, "INSERT IGNORE INTO inbox VALUES (?)"+strings.Repeat(", (?)", len(ids)-1), args...)
+		if err != nil {
+			return err
+		}
+		if n, _ := result.RowsAffected(); int(n) < len(ids) { // the driver returns no error here
+			return errDuplicate
+		}
+		for i := 0; i < len(ids) && err == nil; i++ {
+			_, err = tx.ExecContext(ctx, mysqlAddInvoice, ids[i])
+		}
+		return err
+	})
+	if err != errDuplicate {
+		return len(ids), err
+	}
+	for i := 0; len(ids) > 1 && i < len(ids); i++ {
+		n, err := h.apply(ctx, ids[i:i+1])
+		if fresh += n; err != nil {
+			return fresh, err
+		}
+	}
+	return fresh, nil
+}

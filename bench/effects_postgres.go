@@ -1,0 +1,90 @@
+package main
+
+import (
+	"context"
+	"errors"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/onceline/onceline/broker"
+	_ "github.com/onceline/onceline/dedup/postgres"
+)
+
+const (
+	postgresAddOrder   = "INSERT INTO orders VALUES ($1)"
+	postgresAddInvoice = "INSERT INTO invoices VALUES ($1)"
+)
+
+var postgresDialect = dialect{
+	open: openHandPostgres,
+	tables: []string{
+		"CREATE TABLE orders (id text NOT NULL)",
+		"CREATE TABLE invoices (id text NOT NULL)",
+		"CREATE TABLE inbox (id text PRIMARY KEY)",
+		"CREATE TABLE outbox (id bigserial PRIMARY KEY, due timestamptz NOT NULL DEFAULT now(), ordering_key text NOT NULL, body bytea NOT NULL)",
+		"CREATE INDEX ON outbox (due, id)",
+	},
+	addOrder: postgresAddOrder, addInvoice: postgresAddInvoice,
+	outboxColumns: "topic, lane, hash, at, id, key, meta, body, due, added",
+	analyze:       "VACUUM ANALYZE ",
+}
+
+// handPostgres is a [handStore] that uses pgx directly.
+type handPostgres struct{ pool *pgxpool.Pool }
+
+func openHandPostgres(ctx context.Context, url string) (handStore, error) {
+	pool, err := pgxpool.New(ctx, url+"&pool_max_conns=20")
+	if err != nil {
+		return nil, err
+	}
+	if _, err := pool.Exec(ctx, "DROP SCHEMA public CASCADE; CREATE SCHEMA public"); err != nil {
+		pool.Close()
+		return nil, err
+	}
+	return handPostgres{pool}, nil
+}
+
+func (h handPostgres) close() { h.pool.Close() }
+
+func (h handPostgres) order(ctx context.Context, m broker.Message) error {
+	return pgx.BeginFunc(ctx, h.pool, func(tx pgx.Tx) error {
+		_, orderErr := tx.Exec(ctx, postgresAddOrder, m.ID)
+		_, err := tx.Exec(ctx, "INSERT INTO outbox (ordering_key, body) VALUES ($1, $2)", m.Key, m.Body)
+		return errors.Join(orderErr, err)
+	})
+}
+
+// relay takes three round trips.
+func (h handPostgres) relay(ctx context.Context, publish func(id int64, key string, body []byte) error, confirm func() error) error {
+	return pgx.BeginFunc(ctx, h.pool, func(tx pgx.Tx) error {
+		var id int64
+		var key string
+		var body []byte
+		rows, _ := tx.Query(ctx, `WITH batch AS (DELETE FROM outbox WHERE ctid = ANY (ARRAY(
+			SELECT ctid FROM outbox WHERE due <= now() ORDER BY due, id LIMIT 1000 FOR UPDATE SKIP LOCKED)) RETURNING id, ordering_key, body)
+			SELECT * FROM batch ORDER BY id`) // ForEachRow returns the error
+		if _, err := pgx.ForEachRow(rows, []any{&id, &key, &body}, func() error { return publish(id, key, body) }); err != nil {
+			return err
+		}
+		return confirm()
+	})
+}
+
+func (h handPostgres) apply(ctx context.Context, ids []string) (int, error) {
+	var fresh []string
+	err := pgx.BeginFunc(ctx, h.pool, func(tx pgx.Tx) (err error) {
+		if len(ids) == 1 {
+			tag, failed := tx.Exec(ctx, "INSERT INTO inbox VALUES ($1) ON CONFLICT DO NOTHING", ids[0])
+			fresh, err = ids[:tag.RowsAffected()], failed
+		} else {
+			rows, _ := tx.Query(ctx, "INSERT INTO inbox SELECT unnest($1::text[]) ON CONFLICT DO NOTHING RETURNING id", ids) // CollectRows returns the error
+			fresh, err = pgx.CollectRows(rows, pgx.RowTo[string])
+		}
+		for i := 0; i < len(fresh) && err == nil; i++ {
+			_, err = tx.Exec(ctx, postgresAddInvoice, fresh[i])
+		}
+		return err
+	})
+	return len(fresh), err
+}
