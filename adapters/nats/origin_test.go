@@ -1,0 +1,16 @@
+package nats
+
+import (
+	"testing"
+
+	natsgo "github.com/nats-io/nats.go"
+
+	"github.com/onceline/onceline/internal/origin"
+)
+
+func TestAnotherProducersMessageHasTheStreamsTime(t *testing.T) {
+	m := decode(&natsgo.Msg{Subject: "jobs", Reply: "$JS.ACK.jobs.indexer.1.5.5.1777896000123456789.0", Header: natsgo.Header{headerMsgID: {"reindex"}}}, false)
+	if got := m.Headers.Get(origin.TimeHeader); got != "1777896000123" {
+		t.Errorf("the time is %q", got)
+	}
+}
