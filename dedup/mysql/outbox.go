@@ -84,12 +84,12 @@ func (s *Store) StoppedOutbox(ctx context.Context, topic string, after int64, li
 
 // ReleaseOutbox implements [dedup.OutboxStore].
 func (s *Store) ReleaseOutbox(ctx context.Context, topic string, seqs ...int64) (int, error) {
-	return s.changeStopped(ctx, "UPDATE onceline_outbox SET state = 0, tried = NULL, due = NULL, reason = NULL", topic, seqs)
+	return s.changeStopped(ctx, updateRows(seqs, "state = 0, tried = NULL, due = NULL, reason = NULL"), topic, seqs)
 }
 
 // DropOutbox implements [dedup.OutboxStore].
 func (s *Store) DropOutbox(ctx context.Context, topic string, seqs ...int64) (int, error) {
-	return s.changeStopped(ctx, "DELETE FROM onceline_outbox", topic, seqs)
+	return s.changeStopped(ctx, deleteRows(seqs), topic, seqs)
 }
 
 func (s *Store) changeStopped(ctx context.Context, what, topic string, seqs []int64) (n int, err error) {
@@ -97,7 +97,7 @@ func (s *Store) changeStopped(ctx context.Context, what, topic string, seqs []in
 		return 0, nil
 	}
 	err = s.Transact(ctx, func(tx *sql.Tx) error {
-		result, err := tx.ExecContext(ctx, what+" WHERE topic = "+quoted(topic)+" AND state <> 0 AND seq IN ("+numbers(seqs)+")")
+		result, err := tx.ExecContext(ctx, what+" WHERE topic = "+quoted(topic)+" AND state <> 0")
 		if err != nil {
 			return err
 		}
@@ -109,6 +109,18 @@ func (s *Store) changeStopped(ctx context.Context, what, topic string, seqs []in
 		return 0, fmt.Errorf("dedup/mysql: outbox: %w", err)
 	}
 	return n, nil
+}
+
+// updateRows and deleteRows return a statement on the outbox rows (alias o) with the given seqs.
+// The caller may append a WHERE clause.
+func updateRows(seqs []int64, set string) string { return "UPDATE " + joinRows(seqs) + " SET " + set }
+func deleteRows(seqs []int64) string             { return "DELETE o FROM " + joinRows(seqs) }
+
+// joinRows returns a join that looks up each row by its primary key, and so locks no other row.
+// For "WHERE seq IN (…)" the server scans a small table, even with FORCE INDEX, and the scan waits
+// for the uncommitted rows of the application's transactions.
+func joinRows(seqs []int64) string {
+	return "(SELECT " + strings.ReplaceAll(numbers(seqs), ",", " AS n UNION ALL SELECT ") + " AS n) s STRAIGHT_JOIN onceline_outbox o FORCE INDEX (PRIMARY) ON o.seq = s.n"
 }
 
 // numbers returns ns as a comma-separated list.

@@ -195,7 +195,7 @@ const turnLock = "onceline turn "
 // message yet; readContents loads that.
 func (t *outboxTurn) claimRows(ctx context.Context, tx *sql.Tx) ([]dedup.OutboxRow, error) {
 	lanes, err := t.findLanes(ctx, tx)
-	if err != nil {
+	if err != nil || len(lanes) == 0 {
 		return nil, err
 	}
 	crashed, err := t.lockLanes(ctx, tx, lanes, "(upto = 0 OR IS_USED_LOCK(CONCAT('"+turnLock+"', turn)) IS NULL)")
@@ -210,21 +210,41 @@ func (t *outboxTurn) claimRows(ctx context.Context, tx *sql.Tx) ([]dedup.OutboxR
 			return nil, err
 		}
 	}
-	queries := t.idleTimeoutSQL()
-	if crashed && t.Guard {
-		// A relay crashed while it was sending from these lanes. Save the time at
-		// which it began as the first attempt of the rows that it may have sent.
-		queries = append(queries,
-			"UPDATE onceline_outbox o JOIN onceline_outbox_lane l ON l.topic = o.topic AND l.lane = o.lane SET o.tried = l.since WHERE l.topic = "+t.topic+
-				" AND l.lane IN ("+numbers(t.lanes)+") AND l.upto > 0 AND o.seq <= l.upto AND o.state = 0 AND o.tried IS NULL AND "+sqltx.Offered,
-			"UPDATE onceline_outbox_lane SET upto = 0 WHERE topic = "+t.topic+" AND lane IN ("+numbers(t.lanes)+")")
-	}
-	if err := execAll(ctx, tx, queries...); err != nil {
+	if err := execAll(ctx, tx, t.idleTimeoutSQL()...); err != nil {
 		return nil, err
+	}
+	if crashed && t.Guard {
+		if err := t.recordCrash(ctx, tx); err != nil {
+			return nil, err
+		}
 	}
 	// Read in a separate statement from the locking, so that the snapshot includes
 	// the changes of the relays that held these lanes before.
 	return sqltx.ReadLanes(t.Rows, len(t.lanes), true, func(perLane int) ([]dedup.OutboxRow, error) { return t.nextRows(ctx, tx, perLane) })
+}
+
+// recordCrash handles the marks of a relay that crashed while it was sending from the locked lanes.
+// It saves the time at which that relay began as the first attempt of the rows that it may have
+// sent. The rows are read first, because an UPDATE of the range would wait for uncommitted rows.
+func (t *outboxTurn) recordCrash(ctx context.Context, tx *sql.Tx) error {
+	bySince := map[int64][]int64{}
+	err := each(ctx, tx, "SELECT l.since, o.seq FROM onceline_outbox_lane l STRAIGHT_JOIN onceline_outbox o FORCE INDEX (onceline_outbox_waiting) ON o.topic = l.topic AND o.lane = l.lane WHERE l.topic = "+t.topic+
+		" AND l.lane IN ("+numbers(t.lanes)+") AND l.upto > 0 AND o.seq <= l.upto AND o.state = 0 AND o.tried IS NULL AND "+sqltx.Offered, func(scan func(...any) error) error {
+		var since, seq int64
+		err := scan(&since, &seq)
+		bySince[since] = append(bySince[since], seq)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	var queries []string
+	for since, seqs := range bySince {
+		for part := range slices.Chunk(seqs, 2000) {
+			queries = append(queries, updateRows(part, fmt.Sprint("tried = ", since)))
+		}
+	}
+	return execAll(ctx, tx, append(queries, "UPDATE onceline_outbox_lane SET upto = 0 WHERE topic = "+t.topic+" AND lane IN ("+numbers(t.lanes)+")")...)
 }
 
 func execAll(ctx context.Context, tx *sql.Tx, queries ...string) error {
@@ -364,6 +384,8 @@ func (t *outboxTurn) readContents(ctx context.Context, tx *sql.Tx, rows []dedup.
 // and clears the lanes' marks (see [outboxTurn]).
 func (t *outboxTurn) settle(ctx context.Context, tx *sql.Tx, rows []dedup.OutboxRow, fates []dedup.OutboxFate) error {
 	var sent []int64
+	now := t.clock()
+	failed := map[string][]int64{} // by SET clause
 	for i := range rows {
 		f, seq := &fates[i], rows[i].Seq
 		switch f.State {
@@ -373,19 +395,22 @@ func (t *outboxTurn) settle(ctx context.Context, tx *sql.Tx, rows []dedup.Outbox
 		default:
 			due, tried := "NULL", "tried"
 			if f.State == dedup.OutboxAgain {
-				due = fmt.Sprintf("%s + %d", t.clock(), f.Delay.Microseconds())
+				due = fmt.Sprintf("%s + %d", now, f.Delay.Microseconds())
 			}
 			if f.Maybe {
-				tried = fmt.Sprintf("coalesce(tried, (SELECT l.since FROM onceline_outbox_lane l WHERE l.topic = %s AND l.lane = %d AND l.upto >= %d))", t.topic, rows[i].Lane, seq)
+				tried = fmt.Sprintf("coalesce(tried, (SELECT l.since FROM onceline_outbox_lane l WHERE l.topic = %s AND l.lane = %d AND l.upto >= o.seq))", t.topic, rows[i].Lane)
 			}
-			if _, err := tx.ExecContext(ctx, fmt.Sprintf("UPDATE onceline_outbox SET state = %d, attempts = attempts + 1, reason = %s, due = %s, tried = %s WHERE seq = %d",
-				f.State-dedup.OutboxAgain, quoted(f.Reason), due, tried, seq)); err != nil {
-				return err
-			}
+			set := fmt.Sprintf("state = %d, attempts = attempts + 1, reason = %s, due = %s, tried = %s", f.State-dedup.OutboxAgain, quoted(f.Reason), due, tried)
+			failed[set] = append(failed[set], seq)
+		}
+	}
+	for set, seqs := range failed {
+		if _, err := tx.ExecContext(ctx, updateRows(seqs, set)); err != nil {
+			return err
 		}
 	}
 	if len(sent) > 0 {
-		if _, err := tx.ExecContext(ctx, "DELETE FROM onceline_outbox WHERE seq IN ("+numbers(sent)+")"); err != nil {
+		if _, err := tx.ExecContext(ctx, deleteRows(sent)); err != nil {
 			return err
 		}
 	}

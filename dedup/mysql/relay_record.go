@@ -81,12 +81,12 @@ func (s *Store) SettleRelay(ctx context.Context, topic string, term int64, fate 
 			return err
 		}
 		if len(row.Seqs) > 0 {
-			these := " WHERE topic = " + quoted(topic) + " AND seq IN (" + numbers(row.Seqs) + ")"
+			these := " WHERE topic = " + quoted(topic)
 			switch fate.State {
 			case dedup.OutboxSent:
-				_, err = tx.ExecContext(ctx, "DELETE FROM onceline_outbox"+these)
+				_, err = tx.ExecContext(ctx, deleteRows(row.Seqs)+these)
 			case dedup.OutboxHeld:
-				_, err = tx.ExecContext(ctx, "UPDATE onceline_outbox SET state = 1, attempts = attempts + 1, due = NULL, reason = "+quoted(fate.Reason)+these+" AND state = 0")
+				_, err = tx.ExecContext(ctx, updateRows(row.Seqs, "state = 1, attempts = attempts + 1, due = NULL, reason = "+quoted(fate.Reason))+these+" AND state = 0")
 			case dedup.OutboxLeft:
 			default:
 				err = fmt.Errorf("a prepared transaction's rows can't be %v", fate.State)
