@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/dedup/internal/relayhub"
 	"github.com/onceline/onceline/internal/sleep"
 )
 
@@ -21,6 +21,9 @@ import (
 type RelayOptions struct {
 	// Workers is how many batches the relay works on at once, so that one worker can read the
 	// outbox while another publishes. Each worker uses one database connection. Zero means 2.
+	//
+	// The relays of one SQL store together use a quarter of its pool. A value that you set raises
+	// that share to at least this many connections.
 	Workers int
 	// Batch is the most messages that a worker reads from the outbox at once.
 	//
@@ -31,8 +34,9 @@ type RelayOptions struct {
 	Bytes int
 	// Poll is how often an idle relay looks for messages, delayed ones included.
 	//
-	// Zero means 1 s. If the store is an [OutboxProber], as PostgreSQL is, zero also makes an idle
-	// relay check for new messages every 25 ms, with one small query.
+	// Zero means 1 s. With a SQL store or an [OutboxProber], zero also makes the relay check for new
+	// messages every 25 ms, with one small query. The relays of one SQL store share these queries,
+	// and use the shortest Poll among them.
 	Poll time.Duration
 	// PublishTimeout bounds one Publish. Zero means 10 s.
 	PublishTimeout time.Duration
@@ -103,10 +107,12 @@ func (o RelayOptions) withDefaults(p broker.Publisher) RelayOptions {
 	positive(&o.Workers, 2)
 	o.Workers = min(o.Workers, OutboxLanes)
 	positive(&o.Bytes, 4<<20)
-	some(&o.Poll, time.Second)
+	some(&o.Poll, relayhub.DefaultPoll)
 	some(&o.PublishTimeout, 10*time.Second)
 	some(&o.StopTimeout, o.PublishTimeout+5*time.Second)
-	some(&o.Window, p.Limits().Window)
+	if p != nil {
+		some(&o.Window, p.Limits().Window)
+	}
 	some(&o.Margin, min(o.Window/10, 10*time.Second))
 	o.Margin = min(o.Margin, o.Window/2)
 	some(&o.Backoff.Min, 100*time.Millisecond)
@@ -141,23 +147,28 @@ func (o RelayOptions) withDefaults(p broker.Publisher) RelayOptions {
 // keeps a message from overtaking an earlier one that fails. A batch with few keys therefore
 // takes many round trips.
 //
+// The relays of one store from [Open] or from a package of a SQL store share one check for new
+// messages and a quarter of the connection pool. A Publish that is slow gives up its connection and
+// its shards, so it delays neither the application nor other topics. A type that wraps such a
+// store shares nothing. [Relays] sends all topics of a store.
+//
 // Don't wrap the publisher in a [broker.Batcher]. If you wrap it in [broker.Retry], set
 // [broker.RetryPolicy].EventTime, because Message.Time is when the message was added to the
 // outbox, not when it was first sent.
 type Relay struct {
-	store OutboxStore
-	topic string
-	to    broker.Publisher
-	o     RelayOptions
-	wake  chan struct{}
-	woken atomic.Uint64 // counts the calls of Wake
-	stats relayCounters
-	sizer batchSizer
-	probe OutboxProber // nil if the relay only polls
-	tx    *relayTx     // nil unless the relay is transactional
-	// failures counts consecutive turns in which the broker accepted nothing. While it is above
-	// zero, a turn tries only one message, so that few messages have an unknown outcome.
-	failures atomic.Int32
+	store  OutboxStore
+	topic  string
+	to     broker.Publisher
+	o      RelayOptions
+	poll   time.Duration // RelayOptions.Poll without its default
+	window atomic.Int64  // o.Window, for callers that aren't workers
+	wake   chan struct{}
+	stats  relayCounters
+	sizer  batchSizer
+	health brokerHealth
+	hub    *relayhub.Hub  // nil if the store has none
+	tx     *relayTx       // nil unless the relay is transactional
+	lazy   *lazyPublisher // nil unless the relay belongs to [Relays]
 }
 
 // NewRelay returns a relay from a topic's outbox to a publisher of that topic. The caller still
@@ -170,11 +181,20 @@ func NewRelay(store OutboxStore, topic string, to broker.Publisher, o RelayOptio
 }
 
 func newRelay(store OutboxStore, topic string, to broker.Publisher, o RelayOptions) *Relay {
-	r := &Relay{store: store, topic: topic, to: to, o: o.withDefaults(to), wake: make(chan struct{}, 1)}
-	if o.Poll <= 0 {
-		r.probe, _ = store.(OutboxProber)
+	r := &Relay{store: store, topic: topic, to: to, o: o.withDefaults(to), poll: o.Poll, wake: make(chan struct{}, 1), hub: relayhub.Of(unwrapDB(store))}
+	r.window.Store(int64(r.o.Window))
+	if r.hub != nil && o.Workers > 0 {
+		r.hub.Reserve(r.o.Workers)
 	}
 	return r
+}
+
+// unwrapDB returns the underlying store of a [DB], and any other store as it is.
+func unwrapDB(store OutboxStore) OutboxStore {
+	if db, ok := store.(*DB); ok {
+		return db.SQLStore
+	}
+	return store
 }
 
 // Topic returns the topic that the relay sends to.
@@ -182,11 +202,10 @@ func (r *Relay) Topic() string { return r.topic }
 
 // Window returns the dedup window that the relay assumes. It is zero if the broker has none, or
 // if it is unknown.
-func (r *Relay) Window() time.Duration { return r.o.Window }
+func (r *Relay) Window() time.Duration { return time.Duration(r.window.Load()) }
 
 // Wake makes the relay look for messages now. It doesn't block.
 func (r *Relay) Wake() {
-	r.woken.Add(1)
 	select {
 	case r.wake <- struct{}{}:
 	default:
@@ -197,43 +216,38 @@ func (r *Relay) Wake() {
 // and returns nil. It returns earlier only for a permanent error: [ErrVerify], or a closed
 // publisher.
 func (r *Relay) Run(ctx context.Context) error {
-	run, stop := context.WithCancel(ctx)
-	defer stop()
-	if err := r.verifyWithRetry(run); err != nil || run.Err() != nil {
+	if err := r.verifyWithRetry(ctx); err != nil || ctx.Err() != nil {
 		return err
 	}
-	hard, cut := context.WithCancel(context.WithoutCancel(ctx))
-	defer cut()
-	var all sync.WaitGroup
+	x := &relayRun{relayGroup: newRelayGroup(ctx), r: r}
 	if r.o.Listen != nil {
-		all.Go(func() { r.o.Listen(run, r.Wake, r.failed) })
+		x.start(func() { r.o.Listen(x.ctx, r.Wake, r.failed) })
 	}
-	errs := make([]error, r.o.Workers)
-	for i := range errs {
-		all.Go(func() {
-			defer stop()
-			idle := prober{topic: r.topic, pause: probeInterval}
-			if i == 0 {
-				idle.store = r.probe
-			}
-			errs[i] = r.runWorker(run, hard, i*OutboxLanes/r.o.Workers, &idle)
-		})
+	if r.hub != nil {
+		defer x.watch(r.hub, r.poll)()
+	} else {
+		x.start(x.poll)
 	}
-	ended := make(chan struct{})
-	go func() { defer close(ended); all.Wait() }()
-	select {
-	case <-ended:
-	case <-run.Done():
-		timer := time.NewTimer(r.o.StopTimeout)
-		defer timer.Stop()
+	for x.ctx.Err() == nil {
+		x.wake()
 		select {
-		case <-ended:
-		case <-timer.C:
-			cut()
-			<-ended
+		case <-r.wake:
+		case <-x.ctx.Done():
 		}
 	}
-	return errors.Join(errs...)
+	return x.wait(r.o.StopTimeout)
+}
+
+// withConnection calls f when the store's relays have a connection to spare.
+func (r *Relay) withConnection(ctx context.Context, p relayhub.Priority, f func() error) error {
+	if r.hub != nil {
+		release, err := r.hub.Acquire(ctx, p)
+		if err != nil {
+			return err
+		}
+		defer release()
+	}
+	return f()
 }
 
 func (r *Relay) failed(err error) {
@@ -242,7 +256,9 @@ func (r *Relay) failed(err error) {
 }
 
 func (r *Relay) verify(ctx context.Context) error {
-	return withStoreTimeout(ctx, storeTimeout, func(ctx context.Context, _ func()) error { return r.store.VerifyOutbox(ctx) })
+	return r.withConnection(ctx, relayhub.Normal, func() error {
+		return withStoreTimeout(ctx, storeTimeout, func(ctx context.Context, _ func()) error { return r.store.VerifyOutbox(ctx) })
+	})
 }
 
 // verifyWithRetry verifies the store, and retries until it is reachable or ctx ends.
@@ -268,55 +284,6 @@ func (r *Relay) delay(failures int) time.Duration {
 	return r.o.Backoff.Pause(failures, func() float64 { return (1 + r.o.Rand()) / 2 })
 }
 
-// runWorker runs one turn after another until ctx ends. A turn in progress is
-// cancelled only when hard ends. first is the lane at which the first turn begins its
-// search.
-func (r *Relay) runWorker(ctx, hard context.Context, first int, idle *prober) error {
-	storeFailures := 0
-	for ctx.Err() == nil {
-		woken, began := r.woken.Load(), time.Now()
-		t := r.turn(ctx, hard, first, true)
-		first = (first + 1 + int(r.o.Rand()*8)) % OutboxLanes
-		wait := r.o.Poll
-		if t.err == nil {
-			storeFailures = 0
-		}
-		switch {
-		case t.closed != nil:
-			return t.closed
-		case t.err != nil && ctx.Err() == nil:
-			storeFailures++
-			r.failed(t.err)
-			wait = r.delay(storeFailures)
-		case t.broken:
-			wait = r.delay(int(r.failures.Load()))
-		case t.sent+t.stopped > 0:
-			r.Wake() // wake another worker, because more rows may be waiting
-			if r.tx != nil && t.sent < r.o.Batch/2 {
-				// A transactional turn costs four writes to the store, which can delay the
-				// transactions that add messages. After a small batch, pause for as long as the
-				// turn took, so that more messages accumulate.
-				sleep.For(ctx, min(time.Since(began), r.o.Poll))
-			}
-			continue
-		case r.woken.Load() != woken:
-			// Wake was called while this worker was busy, so read the outbox again at once. The
-			// new message may have been committed after this worker read its batch. The worker
-			// that Wake woke may have missed the message too, because this worker had locked
-			// its part of the outbox (see [OutboxLanes]).
-			continue
-		case t.soon > 0:
-			wait = min(wait, t.soon)
-		}
-		if t.err != nil || t.broken {
-			sleep.For(ctx, wait) // new messages don't shorten the pause after a failure
-		} else {
-			idle.wait(ctx, hard, wait, r.wake)
-		}
-	}
-	return nil
-}
-
 // Drain sends messages until none is ready to be sent, and returns how many it sent. It leaves
 // the messages that are delayed, that wait for an operator ([StoppedRow]), or that another
 // relay has locked. It also returns at the store's first failure, or after a batch of which the
@@ -325,9 +292,15 @@ func (r *Relay) Drain(ctx context.Context) (int, error) {
 	if err := r.verify(ctx); err != nil {
 		return 0, err
 	}
-	sent := 0
+	return r.drain(ctx)
+}
+
+func (r *Relay) drain(ctx context.Context) (sent int, err error) {
+	if err := r.connect(ctx); err != nil {
+		return 0, fmt.Errorf("relay of %s: %w", r.topic, err)
+	}
 	for ctx.Err() == nil {
-		t := r.turn(ctx, ctx, 0, false)
+		t := r.turn(ctx, ctx, 0, nil)
 		sent += t.sent
 		switch {
 		case t.closed != nil:

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/onceline/onceline/dedup/internal/relayhub"
 	"github.com/onceline/onceline/internal/sleep"
 )
 
@@ -25,47 +26,54 @@ func (db *DB) ProbeOutbox(ctx context.Context, topic string) (int64, error) {
 	return 0, errors.ErrUnsupported
 }
 
-// probeInterval is the shortest pause between two calls of ProbeOutbox.
-const probeInterval = 25 * time.Millisecond
-
-// A prober calls ProbeOutbox to detect new messages. It runs in one worker's goroutine,
-// and only while that worker is idle. The relay therefore never uses more connections
-// than it has workers.
-type prober struct {
-	store OutboxProber
-	topic string
-	last  int64
-	pause time.Duration
+// poll wakes a relay whose store has no hub, until the group stops. It does so at each Poll, and
+// when ProbeOutbox detects new messages. It probes only while the relay is idle, so the relay uses
+// no more connections than it has workers.
+func (x *relayRun) poll() {
+	r := x.r
+	store, _ := r.store.(OutboxProber)
+	var last int64
+	for pause := relayhub.CheckInterval; x.ctx.Err() == nil; x.wake() {
+		end := time.Now().Add(r.o.Poll)
+		for store != nil && r.poll <= 0 && time.Until(end) > pause && sleep.For(x.ctx, pause) {
+			vacate := x.occupy()
+			if vacate == nil {
+				continue
+			}
+			// x.ctx doesn't cancel the query, because that would close its connection.
+			began := time.Now()
+			probing, cancel := context.WithTimeout(x.hard, time.Second)
+			sum, err := store.ProbeOutbox(probing, r.topic)
+			cancel()
+			vacate()
+			if errors.Is(err, errors.ErrUnsupported) {
+				store = nil
+			}
+			if err != nil {
+				break // the next turn reports a lasting error
+			}
+			if sum != 0 && sum != last {
+				x.wake()
+			}
+			// A slow database is probed less often.
+			last, pause = sum, min(max(relayhub.CheckInterval, 3*time.Since(began)), 10*relayhub.CheckInterval)
+		}
+		sleep.For(x.ctx, time.Until(end))
+	}
 }
 
-// wait returns when the store has new messages, when wake receives, when ctx ends, or after d.
-// A ProbeOutbox call in progress is cancelled by hard and not by ctx, because cancelling it
-// closes its database connection.
-func (p *prober) wait(ctx, hard context.Context, d time.Duration, wake <-chan struct{}) {
-	end := time.Now().Add(d)
-	for p.store != nil && time.Until(end) > p.pause {
-		select {
-		case <-time.After(p.pause):
-		case <-wake:
-			return
-		case <-ctx.Done():
-			return
-		}
-		began, previous := time.Now(), p.last
-		probing, cancel := context.WithTimeout(hard, time.Second)
-		sum, err := p.store.ProbeOutbox(probing, p.topic)
-		cancel()
-		if errors.Is(err, errors.ErrUnsupported) {
-			p.store = nil
-		}
-		if err != nil {
-			break // the next turn reports a lasting error
-		}
-		// A slow database is probed less often.
-		p.last, p.pause = sum, min(max(probeInterval, 3*time.Since(began)), 10*probeInterval)
-		if sum != 0 && sum != previous {
-			return
+// occupy takes the place of a worker until vacate is called. If the relay isn't idle, it returns nil.
+func (x *relayRun) occupy() (vacate func()) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.workers > 0 {
+		return nil
+	}
+	x.workers++
+	woken := x.woken
+	return func() {
+		if !x.leave(woken) {
+			x.start(x.work)
 		}
 	}
-	sleep.Until(ctx, time.Until(end), wake)
 }

@@ -147,7 +147,7 @@ func TestRelayIdle(t *testing.T) {
 		min, max  int // turns in ten minutes of two workers
 		wantError error
 	}{
-		"nothing":  {func(func([]dedup.OutboxRow) []dedup.OutboxFate) (int, error) { return 0, nil }, 1000, 1300, nil},
+		"nothing":  {func(func([]dedup.OutboxRow) []dedup.OutboxFate) (int, error) { return 0, nil }, 590, 610, nil},
 		"no store": {func(func([]dedup.OutboxRow) []dedup.OutboxFate) (int, error) { return 0, lost }, 40, 120, lost},
 		"no broker": {func(send func([]dedup.OutboxRow) []dedup.OutboxFate) (int, error) {
 			send([]dedup.OutboxRow{outboxRow("m", 1)})
@@ -294,7 +294,7 @@ func TestRelayWokenInATurn(t *testing.T) {
 		before := store.turns
 		close(looked)
 		synctest.Wait()
-		if before != 3 || store.turns != 4 {
+		if before != 2 || store.turns != 3 {
 			t.Errorf("%d turns, then %d: what came after the first had looked waits for the poll", before, store.turns)
 		}
 		stop()

@@ -252,7 +252,7 @@ func (t *turn) transact(rows []OutboxRow) {
 	receipts, err := tx.Publish(ctx, t.r.topic, t.batch...)
 	t.r.stats.publishes.Add(1)
 	if t.r.o.Published != nil {
-		told := t.retried()
+		told := t.retried(t.wave)
 		told.Took = time.Since(start)
 		t.r.o.Published(told)
 	}

@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/bits"
+	"slices"
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/dedup/internal/relayhub"
 	"github.com/onceline/onceline/internal/sleep"
 )
 
@@ -14,11 +17,14 @@ import (
 // from the outbox, publishes them and records the results. A turn may call Publish several
 // times, and the rows of one call are a wave.
 type turn struct {
-	r     *Relay
-	ctx   context.Context // ends when no further wave is to be sent
-	hard  context.Context // cancels the Publish in progress
-	began time.Time       // when the store returned the rows
-	until time.Time       // no wave begins after this
+	r       *Relay
+	run     *relayRun // nil in Drain
+	take    OutboxTurn
+	failing bool            // the broker seemed to accept nothing when the turn began
+	ctx     context.Context // ends when no further wave is to be sent
+	hard    context.Context // cancels the Publish in progress
+	began   time.Time       // when the store returned the rows
+	until   time.Time       // no wave begins after this
 
 	rows  []OutboxRow
 	msgs  []broker.Message
@@ -28,71 +34,111 @@ type turn struct {
 
 	wave  []int
 	batch []broker.Message
+	late  *lateCalls // nil unless the turn ends before a Publish
 
-	sent, stopped int
-	soon          time.Duration // the delay of the earliest retry, if any
-	broken        bool          // the broker accepted nothing, and the messages were not at fault
-	cause         error         // the first error of the broker
-	closed        error
-	err           error // the store's error
+	sent      int
+	again     int           // rows to be retried that reportRetries has not reported
+	failedRow *OutboxRow    // the first row to be retried
+	soon      time.Duration // the delay of the earliest retry, if any
+	broken    bool          // the broker accepted nothing, and the messages were not at fault
+	cause     error         // the first error of the broker
+	closed    error
+	err       error // the store's error
 }
 
 // turn takes rows from the outbox, publishes them and records the results. The store searches
-// for rows beginning with the lane first. rotating is true if the caller passes a different
-// first lane each time.
-func (r *Relay) turn(ctx, hard context.Context, first int, rotating bool) *turn {
-	t := &turn{r: r, ctx: ctx, hard: hard}
+// for rows beginning with the lane first. run is nil in Drain, which always passes the same lane.
+func (r *Relay) turn(ctx, hard context.Context, first int, run *relayRun) *turn {
+	t := &turn{r: r, run: run, ctx: ctx, hard: hard}
 	length := r.o.PublishTimeout / 2
 	if r.o.Window > 0 {
 		length = min(length, r.o.Window/4) // leaves time for every first attempt
 	}
 	bound := length + r.o.PublishTimeout // the last wave's Publish included
-	take := OutboxTurn{Topic: r.topic, First: first, Bytes: r.o.Bytes, Bound: bound, Guard: r.o.Window > 0, Pass: r.o.Pass}
-	take.Rows, take.Lanes = r.sizer.limits(&r.o)
-	if r.failures.Load() > 0 {
-		take.Rows = 1
-		if rotating {
+	t.take = OutboxTurn{Topic: r.topic, First: first, Bytes: r.o.Bytes, Bound: bound, Guard: r.o.Window > 0, Pass: r.o.Pass}
+	t.take.Rows, t.take.Lanes = r.sizer.limits(&r.o)
+	priority := relayhub.Normal
+	if t.failing = r.failing(run); t.failing {
+		if t.take.Rows, priority = 1, relayhub.Failing; run != nil {
 			// While the broker is failing, a turn tries only one row. Take it from a
 			// different lane each time. Otherwise the oldest rows would always be chosen,
 			// and if only they fail, for example because one partition is down, no other row
 			// would be sent.
-			take.Lanes = 1
+			t.take.Lanes = 1
 		}
 	}
-	// The store records the results even if publishing was canceled.
-	store, end := outlive(hard, settleTimeout)
-	defer end()
 	if r.tx != nil {
 		r.tx.turn.lock()
 		defer r.tx.turn.unlock()
 		t.ensureTransactor()
-		take.Lanes, take.Bound, take.Owner = OutboxLanes, r.o.PublishTimeout+settleTimeout, r.tx.term
+		t.take.Lanes, t.take.Bound, t.take.Owner = OutboxLanes, r.o.PublishTimeout+settleTimeout, r.tx.term
 	}
 	if t.err == nil && t.closed == nil && !t.broken {
-		err := withStoreTimeout(store, take.Bound+storeTimeout, func(ctx context.Context, _ func()) error {
-			_, err := r.store.RelayOutbox(ctx, take, func(rows []OutboxRow) []OutboxFate {
-				t.began = time.Now()
-				t.until = t.began.Add(length)
-				if r.tx != nil {
-					t.transact(rows)
-				} else {
-					t.send(rows)
-				}
-				r.sizer.observe(take.Rows, t.sent, time.Since(t.began), length/20)
-				return t.fates
-			})
-			return err
-		})
+		err := r.withConnection(ctx, priority, func() error { return t.relayRows(length) })
 		t.err = errors.Join(t.err, err)
 	}
-	switch {
-	case t.sent > 0:
-		r.failures.Store(0)
-		t.broken = false
-	case t.broken:
-		r.failures.Add(1)
+	t.judgeBroker(t.began)
+	if t.late != nil {
+		run.finishLate(t)
 	}
 	return t
+}
+
+// relayRows has the store pass rows to the turn, and record their fates. No wave begins later than
+// length after the rows were read.
+func (t *turn) relayRows(length time.Duration) error {
+	// The store records the results even if publishing was canceled.
+	store, end := outlive(t.hard, settleTimeout)
+	defer end()
+	return withStoreTimeout(store, t.take.Bound+storeTimeout, func(ctx context.Context, _ func()) error {
+		_, err := t.r.store.RelayOutbox(ctx, t.take, func(rows []OutboxRow) []OutboxFate {
+			t.began = time.Now()
+			t.until = t.began.Add(length)
+			if t.r.tx != nil {
+				t.transact(rows)
+			} else {
+				t.send(rows)
+			}
+			t.r.sizer.observe(t.take.Rows, t.sent, time.Since(t.began), length/20)
+			return t.fates
+		})
+		return err
+	})
+}
+
+// judgeBroker updates the relay's view of the broker with the turn's result. A failure doesn't
+// count if the broker has accepted another turn's message after began.
+func (t *turn) judgeBroker(began time.Time) {
+	switch {
+	case t.sent > 0:
+		t.r.health.accepted()
+		t.broken = false
+	case !t.broken:
+	case t.run != nil && t.failedRow != nil && t.r.health.acceptedAfter(began):
+		t.broken = false
+	default:
+		t.r.health.failed(t.failedRow)
+	}
+}
+
+// full reports whether the turn came near a limit on its rows or lanes, so that more rows may be
+// waiting.
+func (t *turn) full() bool {
+	var lanes uint64
+	bytes := 0
+	for i := range t.rows {
+		lanes, bytes = lanes|1<<(uint(t.rows[i].Lane)%OutboxLanes), bytes+len(t.rows[i].Body)
+	}
+	return len(t.rows) >= t.take.Rows/2 || bytes >= t.take.Bytes || t.r.tx == nil && bits.OnesCount64(lanes) >= t.take.Lanes
+}
+
+// smallBatch is a number of rows that a store reads from each lane, if the lane has them.
+const smallBatch = 32
+
+// complete reports whether a turn that wasn't full has left no row that can be sent. A row that was
+// tried before may have blocked others.
+func (t *turn) complete() bool {
+	return len(t.rows) < smallBatch && t.sent == len(t.rows) && !slices.ContainsFunc(t.rows, func(r OutboxRow) bool { return r.Attempts > 0 })
 }
 
 // holds reports whether the relay stops resending a message at the end of the dedup window, and
@@ -119,10 +165,22 @@ func outlive(ctx context.Context, by time.Duration) (_ context.Context, end func
 // stores each row's result in t.fates.
 func (t *turn) send(rows []OutboxRow) {
 	t.decode(rows)
-	for len(t.todo) > 0 && !t.broken && t.closed == nil && t.ctx.Err() == nil && time.Now().Before(t.until) {
-		t.pickWave()
-		if len(t.wave) > 0 {
-			t.publish()
+	for len(t.todo) > 0 && !t.broken && t.closed == nil && t.late == nil && t.ctx.Err() == nil && time.Now().Before(t.until) {
+		if t.pickWave(); len(t.wave) == 0 {
+			continue
+		}
+		sent := t.sent
+		if t.mayEndEarly() {
+			t.publishConcurrently()
+		} else {
+			c := t.newCall(t.wave)
+			t.r.publish(t.hard, c)
+			t.recordCall(c)
+		}
+		t.broken = t.again > 0 && t.sent == sent
+		t.reportRetries(len(t.wave))
+		if t.r.hub != nil && time.Since(t.began) >= shortPatience && t.r.hub.Contended() {
+			return // another topic gets the connection
 		}
 	}
 }
@@ -189,7 +247,6 @@ func (t *turn) isExpired(i int) bool {
 // the later rows of the key.
 func (t *turn) stop(i int, state OutboxState, reason error) {
 	t.fates[i] = OutboxFate{State: state, Reason: storableText(reason)}
-	t.stopped++
 	if state == OutboxHeld {
 		t.r.stats.held.Add(1)
 	} else {
@@ -214,127 +271,4 @@ func storableText(err error) string {
 		}
 	}
 	return string(b)
-}
-
-// publish publishes the rows that pickWave selected, and records its receipts.
-func (t *turn) publish() {
-	timeout := t.r.o.PublishTimeout
-	t.batch = t.batch[:0]
-	for _, i := range t.wave {
-		if t.r.holds() {
-			timeout = min(timeout, t.timeLeft(i))
-		}
-		t.batch = append(t.batch, t.msgs[i])
-	}
-	var report RelayPublish
-	if t.r.o.Published != nil {
-		report = t.retried()
-	}
-	start := time.Now()
-	ctx, cancel := context.WithTimeout(t.hard, timeout)
-	receipts, err := t.r.to.Publish(ctx, t.batch...)
-	cancel()
-	t.r.stats.publishes.Add(1)
-	if t.r.o.Published != nil {
-		report.Took = time.Since(start)
-		t.r.o.Published(report)
-	}
-	good, again := 0, 0
-	for j, i := range t.wave {
-		receipt := broker.Receipt{Err: err}
-		if j < len(receipts) {
-			receipt = receipts[j]
-		}
-		switch t.recordReceipt(i, receipt) {
-		case OutboxSent:
-			good++
-		case OutboxAgain:
-			again++
-		}
-	}
-	t.sent += good
-	if t.broken = again > 0 && good == 0; again > 0 {
-		t.r.failed(fmt.Errorf("%d of %d messages to be sent again: %w", again, len(t.wave), t.cause))
-	}
-}
-
-// firstAge is the greatest Age that a row is expected to have in the turn that first takes it.
-// If a row is older but has no failed attempts, a relay took it earlier and crashed, so it
-// counts as a retry.
-const firstAge = time.Second
-
-// retried returns the report for the next Publish: how many of its rows were tried before,
-// and the age of the oldest of those.
-func (t *turn) retried() RelayPublish {
-	p := RelayPublish{Messages: len(t.wave)}
-	for _, i := range t.wave {
-		row := &t.rows[i]
-		if row.Attempts == 0 && row.Age < firstAge {
-			continue
-		}
-		age := t.age(i)
-		if t.r.o.Window <= 0 {
-			age = time.Since(row.Time)
-		}
-		p.Retried, p.RetryAge = p.Retried+1, max(p.RetryAge, age)
-	}
-	return p
-}
-
-// recordReceipt sets t.fates[i] from the receipt of row i, and returns the
-// row's new state.
-func (t *turn) recordReceipt(i int, receipt broker.Receipt) OutboxState {
-	f, hash := &t.fates[i], t.rows[i].Hash
-	if receipt.Err == nil && !receipt.Verdict.OK() {
-		receipt.Err = broker.ErrUnknownOutcome
-	}
-	switch {
-	case receipt.Verdict.OK():
-		t.r.stats.verdicts[receipt.Verdict].Add(1)
-		f.State = OutboxSent
-		return f.State
-	case errors.Is(receipt.Err, broker.ErrWindowExceeded):
-		t.stop(i, OutboxHeld, receipt.Err)
-		f.Maybe = true
-		return f.State
-	case receipt.Verdict == broker.Refused && isPermanentRefusal(receipt.Err):
-		t.stop(i, OutboxParked, receipt.Err)
-		return f.State
-	}
-	if t.cause == nil {
-		t.cause = receipt.Err
-	}
-	if errors.Is(receipt.Err, broker.ErrClosed) && t.ctx.Err() == nil && t.closed == nil {
-		t.closed = fmt.Errorf("relay of %s: %w", t.r.topic, receipt.Err)
-	}
-	*f = OutboxFate{State: OutboxAgain, Maybe: receipt.Verdict != broker.Refused, Delay: t.r.delay(t.rows[i].Attempts + 1), Reason: storableText(receipt.Err)}
-	if f.Maybe {
-		t.r.stats.verdicts[broker.Unknown].Add(1)
-	} else {
-		t.r.stats.verdicts[broker.Refused].Add(1)
-	}
-	if t.soon == 0 || f.Delay < t.soon {
-		t.soon = f.Delay
-	}
-	if hash != 0 {
-		t.stuck[hash] = true
-	}
-	return f.State
-}
-
-// isPermanentRefusal reports whether a refusal is the message's own fault, so that it would be
-// refused again.
-func isPermanentRefusal(err error) bool {
-	for _, passing := range []error{broker.ErrUnavailable, broker.ErrBusy, broker.ErrClosed, broker.ErrUnauthorized, broker.ErrNotFound, broker.ErrUnroutable,
-		context.Canceled, context.DeadlineExceeded} {
-		if errors.Is(err, passing) {
-			return false
-		}
-	}
-	for _, own := range []error{broker.ErrInvalid, broker.ErrTooLarge, broker.ErrUnsupported, broker.ErrConflict, broker.ErrRefused} {
-		if errors.Is(err, own) {
-			return true
-		}
-	}
-	return false
 }

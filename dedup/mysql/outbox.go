@@ -108,6 +108,7 @@ func (s *Store) changeStopped(ctx context.Context, what, topic string, seqs []in
 	if err != nil {
 		return 0, fmt.Errorf("dedup/mysql: outbox: %w", err)
 	}
+	s.outbox.Restore(ctx, topic)
 	return n, nil
 }
 

@@ -66,6 +66,7 @@ func TestOutbox(t *testing.T) {
 			return emptyOutbox(t, db, mysql.Options{Now: now})
 		})
 	})
+	t.Run("SilentBroker", func(t *testing.T) { storetest.SilentBroker(t, emptyOutbox(t, db, mysql.Options{}), db) })
 	t.Run("Bytes", func(t *testing.T) { outboxBytes(t, emptyOutbox(t, db, mysql.Options{})) })
 	t.Run("OneLane", func(t *testing.T) { outboxOneLane(t, emptyOutbox(t, db, mysql.Options{})) })
 	t.Run("LanesGone", func(t *testing.T) { outboxLanesGone(t, emptyOutbox(t, db, mysql.Options{}), db) })
@@ -259,6 +260,10 @@ func TestLongOutbox(t *testing.T) {
 		exec(t, db, string(query))
 	}, func() { exec(t, db, "ANALYZE TABLE onceline_outbox, onceline_outbox_lane") }, reads)
 	storetest.DelayedOutbox(t, open(t, db, mysql.Options{}), reads)
+	exec(t, db, "DELETE FROM onceline_outbox WHERE topic = 'orders'")
+	var clock ahead
+	storetest.BlockedOutbox(t, storetest.OutboxSetup[*sql.Tx]{Driver: open(t, db, mysql.Options{Now: clock.now}), Forward: clock.forward},
+		func(statement string) { exec(t, db, strings.ReplaceAll(statement, "{outbox}", "onceline_outbox")) }, reads)
 
 	// A relay continues without the index after one failed turn.
 	s := open(t, db, mysql.Options{})

@@ -22,7 +22,7 @@ func (s *Store) RelayOutbox(ctx context.Context, turn dedup.OutboxTurn, send fun
 	if err := checkNames(turn.Topic); err != nil {
 		return 0, err
 	}
-	n, err := sqltx.SearchLanes(turn, func(turn dedup.OutboxTurn) (int, int, error) { return s.takeTurn(ctx, turn, send) })
+	n, err := s.outbox.Relay(ctx, turn, send, s.takeTurn)
 	if number(err) == noSuchIndex {
 		s.dueIndex.Store(false)
 	}
@@ -33,18 +33,19 @@ func (s *Store) RelayOutbox(ctx context.Context, turn dedup.OutboxTurn, send fun
 }
 
 // takeTurn locks lanes, passes their due rows to send, and records the results. It returns the
-// number of rows and the number of locked lanes.
-func (s *Store) takeTurn(ctx context.Context, turn dedup.OutboxTurn, send func([]dedup.OutboxRow) []dedup.OutboxFate) (n, lanes int, err error) {
+// number of rows and the locked lanes.
+func (s *Store) takeTurn(ctx context.Context, turn dedup.OutboxTurn, send func([]dedup.OutboxRow) []dedup.OutboxFate) (n int, lanes []int, err error) {
 	t := outboxTurn{Store: s, OutboxTurn: turn, topic: quoted(turn.Topic), number: rand.Int64(), indexed: s.dueIndex.Load()}
 	// Without a binary log, the rows that a turn reads may not be durable yet (see durable.go).
 	// Guard makes the turn commit a write before it sends, and that commit waits until the rows
 	// are durable.
 	t.Guard = t.Guard || !s.logged
 	if err := s.createLanes(ctx, turn.Topic, t.topic); err != nil {
-		return 0, 0, err
+		return 0, nil, err
 	}
 	err = s.Transact(ctx, func(tx *sql.Tx) error {
 		rows, err := t.claimRows(ctx, tx)
+		lanes = t.lanes
 		if err == nil && len(rows) > 0 && t.Guard {
 			rows, err = t.markRows(ctx, tx, rows)
 		}
@@ -58,7 +59,7 @@ func (s *Store) takeTurn(ctx context.Context, turn dedup.OutboxTurn, send func([
 		sqltx.AddAge(rows, time.Since(t.readAt))
 		return t.settle(ctx, tx, rows, send(rows))
 	})
-	return n, len(t.lanes), err
+	return n, lanes, err
 }
 
 // noSuchIndex is the error of a FORCE INDEX whose index was dropped.

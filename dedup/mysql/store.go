@@ -59,6 +59,8 @@ type Options struct {
 // and is safe for concurrent use.
 type Store struct {
 	*calls
+	relayLink
+	outbox  *sharedOutbox
 	db      *sql.DB
 	o       Options
 	engine  sqltx.Engine
@@ -113,6 +115,7 @@ func New(ctx context.Context, db *sql.DB, o Options) (*Store, error) {
 	s.logged = !off(log)
 	s.mariadb = strings.Contains(s.version, "MariaDB")
 	s.calls = s.newCalls()
+	s.shareRelays()
 	settings, restore := s.settings()
 	s.engine = sqltx.Engine{
 		DB: db, Before: settings, CommitTimeout: commitTimeout,

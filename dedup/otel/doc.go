@@ -9,6 +9,8 @@
 //	defer t.Relay(relay)()
 //	defer t.Outbox("orders", store)()
 //
+// For all topics of a store, use [Telemetry.Relays] and [Telemetry.Outboxes].
+//
 // Counters are read from dedup's Stats at collection time. Only histograms are recorded as events
 // happen, one point for each call.
 //

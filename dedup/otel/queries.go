@@ -111,17 +111,41 @@ func (t *Telemetry) Outbox(topic string, store Backlogged) (stop func()) {
 		if err != nil {
 			return nil, fmt.Errorf("outbox of %s: %w", topic, err)
 		}
+		return func(o metric.Observer) { t.observeBacklog(o, topic, b) }, nil
+	})
+}
+
+// Outboxes works like [Telemetry.Outbox] for all topics of a store, with one query at each
+// collection. A topic is exported from the first collection at which it has a row, and with zeros
+// when it is empty again. Don't call Outbox for the same store too. A second call replaces the
+// first.
+func (t *Telemetry) Outboxes(store dedup.OutboxInspector) (stop func()) {
+	var seen sync.Map // the topics that have had rows
+	return t.query("outboxes", func(ctx context.Context) (func(metric.Observer), error) {
+		backlogs, err := store.OutboxBacklogs(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("outbox: %w", err)
+		}
+		for topic := range backlogs {
+			seen.Store(topic, nil)
+		}
 		return func(o metric.Observer) {
-			name := metric.WithAttributes(destination(topic))
-			for _, s := range []struct {
-				name string
-				n    int64
-			}{{"waiting", b.Waiting - b.Retried}, {"retried", b.Retried}, {"held", b.Held}, {"parked", b.Parked}, {"delayed", b.Delayed}} {
-				o.ObserveInt64(t.outbox, s.n, name, metric.WithAttributes(stateKey.String(s.name)))
+			for topic := range seen.Range {
+				t.observeBacklog(o, topic.(string), backlogs[topic.(string)])
 			}
-			o.ObserveFloat64(t.lag, b.Oldest.Seconds(), name)
 		}, nil
 	})
+}
+
+func (t *Telemetry) observeBacklog(o metric.Observer, topic string, b dedup.OutboxBacklog) {
+	name := metric.WithAttributes(destination(topic))
+	for _, s := range []struct {
+		name string
+		n    int64
+	}{{"waiting", b.Waiting - b.Retried}, {"retried", b.Retried}, {"held", b.Held}, {"parked", b.Parked}, {"delayed", b.Delayed}} {
+		o.ObserveInt64(t.outbox, s.n, name, metric.WithAttributes(stateKey.String(s.name)))
+	}
+	o.ObserveFloat64(t.lag, b.Oldest.Seconds(), name)
 }
 
 // Partitioned is a store that keeps markers in daily partitions, for

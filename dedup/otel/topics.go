@@ -2,6 +2,8 @@ package otel
 
 import (
 	"context"
+	"fmt"
+	"sync"
 	"time"
 
 	"go.opentelemetry.io/otel/metric"
@@ -36,6 +38,35 @@ func (t *Telemetry) Relay(r *dedup.Relay) (stop func()) {
 		if all.live[id] != nil {
 			delete(all.live, id)
 			all.past = all.past.Add(r.Stats())
+		}
+	}
+}
+
+// Relays works like [Telemetry.Relay] for each topic of s, including the topics that appear later.
+func (t *Telemetry) Relays(s *dedup.Relays) (stop func()) {
+	var mu sync.Mutex
+	stops, stopped := map[*dedup.Relay]func(){}, false
+	watchNew := func() {
+		for _, r := range s.All() {
+			if stops[r] == nil && !stopped {
+				stops[r] = t.Relay(r)
+			}
+		}
+	}
+	stopQuery := t.query(fmt.Sprintf("relays %p", s), func(context.Context) (func(metric.Observer), error) {
+		mu.Lock()
+		defer mu.Unlock()
+		watchNew()
+		return nil, nil
+	})
+	return func() {
+		stopQuery()
+		mu.Lock()
+		defer mu.Unlock()
+		watchNew()
+		stopped = true
+		for _, stop := range stops {
+			stop()
 		}
 	}
 }

@@ -144,3 +144,29 @@ func TestRebalances(t *testing.T) {
 	again.Assigned(broker.Assignment{Began: true, Gained: 1})
 	r.want(map[string]float64{"consumer_group_rebalance_count": 3, "onceline.partitions.assigned": 5, "onceline.partitions.lost": 1})
 }
+
+type pickyConn struct{}
+
+func (pickyConn) OpenPublisher(context.Context, string, ...broker.PublisherOption) (broker.Publisher, error) {
+	return closablePicky{}, nil
+}
+
+type closablePicky struct{ picky }
+
+func (closablePicky) Close(context.Context) error { return nil }
+
+func TestAllTopicsIncludeLaterOnes(t *testing.T) {
+	r, store := newRig(t), openStore(t, sqlite.Options{})
+	relays := dedup.NewRelays(store, pickyConn{}, dedup.RelayOptions{}, nil)
+	defer r.Relays(relays)()
+	defer r.Outboxes(store)()
+	for _, topic := range []string{"orders", "bills"} {
+		out := dedup.NewOutbox(store, topic, dedup.OutboxOptions{})
+		must(t, out.InTx(t.Context(), func(tx *sql.Tx) error { return out.AddTx(t.Context(), tx, broker.Message{ID: "stored"}) }))
+		waiting := "onceline.outbox.messages onceline.state=waiting messaging.destination.name=" + topic
+		r.want(map[string]float64{waiting: 1})
+		_, err := relays.Drain(t.Context())
+		must(t, err)
+		r.want(map[string]float64{waiting: 0, "onceline.relay.messages onceline.verdict=stored messaging.destination.name=" + topic: 1})
+	}
+}

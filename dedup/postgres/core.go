@@ -16,6 +16,9 @@ import (
 
 // core is the implementation that the stores for pgx and for database/sql share.
 type core struct {
+	relayLink
+	outbox *sharedOutbox
+
 	o        Options
 	asText   bool   // send arrays and UUIDs as text, which every driver supports
 	settings string // the statements that set a transaction's timeouts

@@ -143,6 +143,7 @@ func (c *core) change(ctx context.Context, query, topic string, seqs []int64) (i
 	if err != nil {
 		return 0, fmt.Errorf("dedup/postgres: outbox: %w", err)
 	}
+	c.outbox.Restore(ctx, topic)
 	return int(n), nil
 }
 

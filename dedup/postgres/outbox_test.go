@@ -182,3 +182,15 @@ func TestLongOutbox(t *testing.T) {
 			SELECT 'long', i %% 64, 1 + i %% 200, 1, i::text::bytea, 'k', '', 'b' FROM generate_series(1, %d) i`, table, n))
 	}, func() { db.exec(t, "ANALYZE "+table) }, func() int64 { return db.reads })
 }
+
+func TestSilentBrokerLeavesThePool(t *testing.T) {
+	t.Parallel()
+	p := connect(t, start(t), 1)
+	_, schema := open(t, p, postgres.Options{})
+	db := openSQL(t, p)
+	s, err := postgres.NewSQL(db, postgres.Options{Schema: schema})
+	if err != nil {
+		t.Fatal(err)
+	}
+	storetest.SilentBroker(t, s, db)
+}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/dedup/internal/claimfirst"
 	"github.com/onceline/onceline/dedup/internal/sqltx"
 )
 
@@ -22,15 +23,15 @@ func (c *core) RelayOutbox(ctx context.Context, turn dedup.OutboxTurn, send func
 	if err := checkTopic(turn.Topic); err != nil {
 		return 0, err
 	}
-	n, err := sqltx.SearchLanes(turn, func(turn dedup.OutboxTurn) (int, int, error) { return c.takeTurn(ctx, turn, send) })
+	n, err := c.outbox.Relay(ctx, turn, send, c.takeTurn)
 	return n, relayError(err)
 }
 
 // takeTurn locks lanes, passes their due rows to send, and records the results. It returns the
-// number of rows and the number of locked lanes.
-func (c *core) takeTurn(ctx context.Context, turn dedup.OutboxTurn, send func([]dedup.OutboxRow) []dedup.OutboxFate) (n, lanes int, err error) {
+// number of rows and the locked lanes.
+func (c *core) takeTurn(ctx context.Context, turn dedup.OutboxTurn, send func([]dedup.OutboxRow) []dedup.OutboxFate) (n int, lanes []int, err error) {
 	t := outboxTurn{core: c, OutboxTurn: turn, cursor: c.cursor(turn.Topic)}
-	err = c.in(ctx, func(q querier) error {
+	err = c.inWithoutSettings(ctx, func(q querier) error {
 		t.q = q
 		if err := t.lockLanes(ctx); err != nil || len(t.lanes) == 0 {
 			return err
@@ -52,7 +53,10 @@ func (c *core) takeTurn(ctx context.Context, turn dedup.OutboxTurn, send func([]
 		n = len(rows)
 		return t.settle(ctx, rows, send(rows))
 	})
-	return n, len(t.lanes), err
+	for _, lane := range t.lanes {
+		lanes = append(lanes, int(lane))
+	}
+	return n, lanes, err
 }
 
 // outboxTurn is the state of one call of RelayOutbox.
@@ -74,21 +78,44 @@ type outboxTurn struct {
 	epoch   int // the cursor's epoch when the turn began
 }
 
-// turnSettingsSQL returns an expression that configures the turn's transaction.
+// inWithoutSettings is like core.in, but f must set the transaction's timeouts in its first
+// statement, with settingsSQL. That saves a round trip with database/sql.
+func (c *core) inWithoutSettings(ctx context.Context, f func(querier) error) error {
+	return c.in(claimfirst.Promise(ctx), f)
+}
+
+// settingsSQL returns an expression that configures a relay's transaction. idle is an expression
+// for the idle timeout in milliseconds, as text, or empty to keep the session's timeout. In a turn
+// it is slightly longer than send may take, so a frozen relay loses its lanes.
 //
-// The idle timeout is slightly longer than send may take, so a frozen relay loses its lanes. The
-// other settings restrict the planner to ordered index scans. An outbox is usually empty when it
-// is analyzed, and a plan made for an empty table would read a whole backlog in every turn.
+// The other settings restrict the planner to ordered index scans. An outbox is usually empty when
+// it is analyzed, and a plan made for an empty table would read a whole backlog in every turn.
 //
 // The plans therefore don't depend on the arguments, so a generic plan is used from the start.
 // Otherwise the server would plan the first five turns of each pooled connection separately, which
 // takes longer than reading a small batch.
-func turnSettingsSQL(idle string) string {
-	list := "set_config('idle_in_transaction_session_timeout', " + idle + ", true) || set_config('plan_cache_mode', 'force_generic_plan', true)"
-	for _, name := range []string{"enable_seqscan", "enable_bitmapscan", "enable_sort", "enable_hashjoin", "enable_mergejoin", "jit"} {
-		list += " || set_config('" + name + "', 'off', true)"
+func (c *core) settingsSQL(idle string) string {
+	list := "set_config('plan_cache_mode', 'force_generic_plan', true)"
+	set := func(value string, names ...string) {
+		for _, name := range names {
+			if value != "" {
+				list += " || set_config('" + name + "', " + value + ", true)"
+			}
+		}
 	}
+	set("'off'", "enable_seqscan", "enable_bitmapscan", "enable_sort", "enable_hashjoin", "enable_mergejoin", "jit")
+	set(idle, "idle_in_transaction_session_timeout", "tcp_user_timeout")
+	set(millisSQL(c.o.LockTimeout), "lock_timeout")
+	set(millisSQL(c.o.StatementTimeout), "statement_timeout")
 	return list
+}
+
+// millisSQL returns a timeout as a SQL literal, or "" if it is not positive.
+func millisSQL(d time.Duration) string {
+	if d <= 0 {
+		return ""
+	}
+	return fmt.Sprintf("'%d'", max(d.Milliseconds(), 1))
 }
 
 func (t *outboxTurn) idleMillis() string {
@@ -100,7 +127,7 @@ func (t *outboxTurn) lockLanes(ctx context.Context) error {
 	x := &t.texts().outbox
 	var identity string
 	var indexed bool
-	err := t.q.row(ctx, []any{new(string), &t.lockKey, &identity, &indexed}, "SELECT "+turnSettingsSQL("$1::text")+", "+inspectText,
+	err := t.q.row(ctx, []any{new(string), &t.lockKey, &identity, &indexed}, "SELECT "+t.settingsSQL("$1::text")+", "+inspectText,
 		t.idleMillis(), x.lockName+t.Topic, x.table, x.dueIndex)
 	if err != nil {
 		return err
@@ -170,7 +197,7 @@ func (t *outboxTurn) commitMarks(ctx context.Context) error {
 	}
 	unlock := forEachLane("pg_advisory_unlock")
 	_, err := t.q.exec(ctx, strings.Join([]string{forEachLane("pg_advisory_lock"), "COMMIT AND CHAIN", forEachLane("pg_advisory_xact_lock"), unlock,
-		strings.TrimPrefix(t.o.settings(), "; "), "SELECT " + turnSettingsSQL("'"+t.idleMillis()+"'")}, "; "))
+		"SELECT " + t.settingsSQL("'"+t.idleMillis()+"'")}, "; "))
 	if err != nil {
 		// Release the session locks. If this fails too, the connection is lost, and
 		// the server releases them.

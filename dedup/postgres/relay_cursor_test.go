@@ -3,6 +3,7 @@ package postgres_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -101,6 +102,10 @@ func TestRelayReads(t *testing.T) {
 	}
 	run("SkipDelayedRows", func(r *relayRig) {
 		storetest.DelayedOutbox(r.T, r.store, func() int64 { return r.db.reads })
+	})
+	run("SkipBlockedRows", func(r *relayRig) {
+		storetest.BlockedOutbox(r.T, storetest.OutboxSetup[pgx.Tx]{Driver: r.store, Forward: r.clock.forward},
+			func(statement string) { r.db.exec(r, strings.ReplaceAll(statement, "{outbox}", r.table)) }, func() int64 { return r.db.reads })
 	})
 	run("PlanOncePerConnection", func(r *relayRig) {
 		r.pass(1)

@@ -31,7 +31,7 @@ const (
 
 	// probeText selects a checksum and the highest seq of some fresh rows above @horizon.
 	//
-	// It runs outside a turn, so turnSettingsSQL doesn't apply, and a generic plan would read all
+	// It runs outside a turn, so settingsSQL doesn't apply, and a generic plan would read all
 	// delayed rows of the topic. A plan for the actual @horizon skips them. The last condition is
 	// always true, and its subquery never runs. It only raises the estimated cost of a generic plan, so
 	// that the server plans each execution, with any driver. That cost stays below jit_above_cost.

@@ -63,6 +63,7 @@ func NewSQL(db *sql.DB, o Options) (*SQL, error) {
 	s.core.queryRow = func(ctx context.Context, query string, args ...any) func(...any) error {
 		return db.QueryRowContext(ctx, query, args...).Scan
 	}
+	s.shareRelays(s, func() int { return db.Stats().MaxOpenConnections })
 	return s, nil
 }
 

@@ -46,6 +46,7 @@ func New(db DB, o Options) (*Store, error) {
 	s.core.queryRow = func(ctx context.Context, query string, args ...any) func(...any) error {
 		return db.QueryRow(ctx, query, args...).Scan
 	}
+	s.shareRelays(s, poolSizeOf(db))
 	return s, nil
 }
 

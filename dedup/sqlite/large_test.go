@@ -6,7 +6,9 @@
 package sqlite_test
 
 import (
+	"database/sql"
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/onceline/onceline/dedup/internal/storetest"
@@ -31,6 +33,16 @@ func TestLongOutbox(t *testing.T) {
 func TestDelayedOutbox(t *testing.T) {
 	s := open(t, sqlite.Options{})
 	storetest.DelayedOutbox(t, s, pagesRead(t, s))
+}
+
+func TestBlockedOutbox(t *testing.T) {
+	var clock ahead
+	s := open(t, sqlite.Options{Now: clock.now})
+	storetest.BlockedOutbox(t, storetest.OutboxSetup[*sql.Tx]{Driver: s, Forward: clock.forward}, func(statement string) {
+		if _, err := s.DB().Exec(strings.ReplaceAll(statement, "{outbox}", "onceline_outbox")); err != nil {
+			t.Fatal(err)
+		}
+	}, pagesRead(t, s))
 }
 
 // pagesRead returns a function that counts the pages that the store has read so far.

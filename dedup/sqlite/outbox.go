@@ -42,13 +42,13 @@ func (s *Store) RelayOutbox(ctx context.Context, turn dedup.OutboxTurn, send fun
 	if err := s.relay.prepare(ctx, s.db); err != nil {
 		return 0, wrapRelay(err)
 	}
-	n, err := sqltx.SearchLanes(turn, func(turn dedup.OutboxTurn) (int, int, error) { return s.takeTurn(ctx, turn, send) })
+	n, err := s.outbox.Relay(ctx, turn, send, s.takeTurn)
 	return n, wrapRelay(err)
 }
 
 // takeTurn leases lanes, passes their due rows to send, and records the results. It returns
-// the number of rows, and the number of lanes from which it read.
-func (s *Store) takeTurn(ctx context.Context, turn dedup.OutboxTurn, send func([]dedup.OutboxRow) []dedup.OutboxFate) (n, lanes int, err error) {
+// the number of rows, and the lanes from which it read.
+func (s *Store) takeTurn(ctx context.Context, turn dedup.OutboxTurn, send func([]dedup.OutboxRow) []dedup.OutboxFate) (n int, lanes []int, err error) {
 	t := outboxTurn{Store: s, OutboxTurn: turn, number: rand.Int64()}
 	if turn.Owner > 0 {
 		t.number = -turn.Owner // a negative number lets a later transactional relay ignore the lease
@@ -85,7 +85,7 @@ type outboxTurn struct {
 	*Store
 	dedup.OutboxTurn
 	number    int64
-	lanesRead int
+	lanesRead []int
 }
 
 const (
@@ -177,11 +177,11 @@ func (t *outboxTurn) leaseLanes(ctx context.Context, tx *sql.Tx) ([]dedup.Outbox
 	now := t.o.Now()
 	named := func(name string, v any) sql.NamedArg { return sql.Named(name, v) }
 	topic, clock := named("topic", t.Topic), named("now", now.UnixMicro())
-	lanes := []int64{}
+	lanes := []int{}
 	free, err := tx.StmtContext(ctx, t.relay.lanes).
 		QueryContext(ctx, topic, clock, named("lanes", dedup.OutboxLanes), named("first", t.First), named("limit", t.Lanes), named("owner", t.Owner))
 	err = sqltx.Each(free, err, func(scan func(...any) error) error {
-		var lane int64
+		var lane int
 		err := scan(&lane)
 		lanes = append(lanes, lane)
 		return err
@@ -189,7 +189,7 @@ func (t *outboxTurn) leaseLanes(ctx context.Context, tx *sql.Tx) ([]dedup.Outbox
 	if err != nil || len(lanes) == 0 {
 		return nil, err
 	}
-	t.lanesRead = len(lanes)
+	t.lanesRead = lanes
 	list, err := json.Marshal(lanes)
 	if err != nil {
 		return nil, err
@@ -331,5 +331,6 @@ func (s *Store) changeStopped(ctx context.Context, what, topic string, seqs []in
 	if err != nil {
 		return 0, fmt.Errorf("dedup/sqlite: outbox: %w", err)
 	}
+	s.outbox.Restore(ctx, topic)
 	return n, nil
 }

@@ -60,6 +60,7 @@ func (o Options) withDefaults() (Options, error) {
 // is safe for concurrent use.
 type Store struct {
 	*calls
+	relayLink
 	db     *sql.DB
 	owned  bool
 	engine sqltx.Engine
@@ -68,7 +69,8 @@ type Store struct {
 
 	insert, insertTimed, move, add *sql.Stmt
 
-	relay relayStatements
+	relay  relayStatements
+	outbox *sharedOutbox
 }
 
 var (
@@ -124,6 +126,7 @@ func (s *Store) start(ctx context.Context) error {
 	s.engine = sqltx.Engine{DB: s.db, CommitTimeout: s.o.BusyTimeout + 10*time.Second,
 		Guard: guard, Refused: refused, Dead: func(error) bool { return false }}
 	s.calls = s.newCalls()
+	s.shareRelays()
 	s.window = schema.NewWindow(migrations, s.o.Window, s.o.Now)
 	if err := s.Migrate(ctx); err != nil {
 		return err

@@ -45,6 +45,10 @@ func RunOutbox[T any](t *testing.T, setup func(t *testing.T) OutboxSetup[T], onl
 		{"Wake", outboxWake[T]},
 		{"Stalled", outboxStalled[T]},
 		{"Writers", outboxWriters[T]},
+		{"SetAside", outboxSetAside[T]},
+		{"SetAsideBehindRetry", outboxSetAsideBehindRetry[T]},
+		{"LateResults", outboxLateResults[T]},
+		{"AllTopics", outboxAllTopics[T]},
 		{"Inspect", outboxInspect[T]},
 	} {
 		if len(only) > 0 && !slices.Contains(only, b.name) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/dedup/internal/relayhub"
 )
 
 // LongOutbox tests that the work of a relay's turn doesn't grow with the backlog, which can be
@@ -39,8 +40,8 @@ func LongOutbox(t *testing.T, store dedup.OutboxStore, fill func(n int), analyze
 	}
 }
 
-// DelayedOutbox tests that a relay's turn doesn't read the delayed rows that precede the due
-// ones. reads works as for [LongOutbox].
+// DelayedOutbox tests that neither a relay's turn nor the search for due topics reads delayed
+// rows. reads works as for [LongOutbox].
 func DelayedOutbox[T any](t *testing.T, store dedup.OutboxDriver[T], reads func() int64) {
 	t.Helper()
 	send := func() int64 {
@@ -62,7 +63,18 @@ func DelayedOutbox[T any](t *testing.T, store dedup.OutboxDriver[T], reads func(
 		}
 		return send()
 	}
-	few, many := after(640), after(4000) // the first fills every lane
+	search := func() int64 {
+		before := reads()
+		if topics, err := relayhub.Of(store).Store().DueTopics(t.Context(), false); err != nil || slices.Contains(topics, "orders") {
+			t.Fatalf("due topics %q: %v", topics, err)
+		}
+		return reads() - before
+	}
+	few, shortSearch := after(640), search() // fills every lane
+	many, longSearch := after(4000), search()
+	if t.Logf("reads of a search for due topics: %d, and then %d", shortSearch, longSearch); longSearch > 2*shortSearch {
+		t.Error("a search for due topics reads the delayed rows")
+	}
 	t.Logf("reads for one message: %d, and %d after 4,000 more delayed rows", few, many)
 	if few == 0 || many > 2*few {
 		t.Error("the reads grow with the delayed rows, or were not counted")

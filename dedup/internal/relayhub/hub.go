@@ -1,0 +1,91 @@
+// Package relayhub has the state that all relays of one SQL store share: the check for messages
+// to send, and the relays' share of the connection pool.
+package relayhub
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// Store is the part of a SQL store that a [Hub] and its relays use.
+type Store interface {
+	// PoolSize returns the maximum number of connections, or 0 if it is unknown or unlimited.
+	PoolSize() int
+	// DueTopics returns the topics that have a row to send now. With waiting, it also returns
+	// those whose rows are not due yet.
+	DueTopics(ctx context.Context, waiting bool) ([]string, error)
+	// HighestSeq returns the highest seq in the outbox, or 0.
+	HighestSeq(ctx context.Context) (int64, error)
+	// RecentRows describes the first [RecentLimit] rows whose seq is above after.
+	RecentRows(ctx context.Context, after int64) ([]Recent, error)
+	// SettleLate records the results of a Publish that outlasted its turn.
+	SettleLate(ctx context.Context, topic string, pass bool, results []Late) error
+}
+
+// RecentLimit is the maximum number of rows that RecentRows reads.
+const RecentLimit = 10_000
+
+// Recent describes the recent rows of one topic.
+type Recent struct {
+	Topic   string
+	Sum     int64 // a checksum of the rows that were never delayed or tried, or 0 if there is none
+	Highest int64 // the highest seq
+}
+
+// Late is the result for a row that its turn recorded as failed without a response, because the
+// Publish was still in progress.
+type Late struct {
+	Seq, Hash int64
+	Sent      bool
+	Attempts  int // including this one
+	// Pending is the reason that the turn recorded, which is unique to that turn. If the row has
+	// another reason, a later turn has tried it, and a failure is not recorded.
+	Pending  string
+	State    int           // the column state: 0 waiting, 1 held or 2 parked
+	Delay    time.Duration // until the retry of a waiting row
+	Reason   string
+	Unstored bool // no attempt can have stored the message in the broker
+}
+
+// Hub is the shared state of one store's relays. It is safe for concurrent use.
+type Hub struct {
+	store Store
+	owner any
+
+	mu          sync.Mutex
+	subscribers map[string]map[*Subscriber]struct{} // by topic
+	watcher     *watcher                            // nil without subscribers
+	workers     int                                 // see [Hub.Reserve]
+	busy        [priorities]int                     // connections in use
+	queue       []*waiter
+}
+
+// New returns a hub without an owner. It starts no goroutine before the first subscription.
+func New(store Store) *Hub {
+	return &Hub{store: store, subscribers: map[string]map[*Subscriber]struct{}{}}
+}
+
+// Store returns the hub's store.
+func (h *Hub) Store() Store { return h.store }
+
+// Link gives a store a hub without adding to the store's exported API. The store embeds it under
+// an unexported alias, and calls [Attach].
+type Link struct{ hub *Hub }
+
+func (l *Link) linkedHub() *Hub { return l.hub }
+
+// Attach creates the hub of owner, which embeds l.
+func Attach(l *Link, owner any, store Store) {
+	l.hub = New(store)
+	l.hub.owner = owner
+}
+
+// Of returns the hub of a store, or nil. A type that embeds a store has none, because it may
+// change the topics or the database that a relay's calls reach.
+func Of(store any) *Hub {
+	if l, ok := store.(interface{ linkedHub() *Hub }); ok && l.linkedHub() != nil && l.linkedHub().owner == store {
+		return l.linkedHub()
+	}
+	return nil
+}

@@ -1,0 +1,244 @@
+package relayhub
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/onceline/onceline/internal/sleep"
+)
+
+// Subscriber is a relay that a hub wakes. Its functions must not block.
+type Subscriber struct {
+	// Topic is empty for a subscriber to all topics.
+	Topic string
+	// Poll is the longest pause between two searches for due rows. Zero means [DefaultPoll], and
+	// also requests a check for new rows every [CheckInterval].
+	Poll time.Duration
+	// Wake is called when a topic may have a row to send.
+	Wake func(topic string)
+	// Failed, if not nil, gets the errors of the search for due rows.
+	Failed func(error)
+}
+
+const (
+	// DefaultPoll is the pause between two searches for due rows.
+	DefaultPoll = time.Second
+	// CheckInterval is the shortest pause between two checks for new rows.
+	CheckInterval = 25 * time.Millisecond
+	// lateRows is how far below the highest seq a check begins, so that it sees transactions that
+	// commit out of order. The next search finds a row that commits even later.
+	lateRows = 1000
+	// waitingInterval is how often a search also wakes the topics whose rows are not due. Their
+	// next turn restores the rows that were set aside behind a row that no longer blocks them.
+	waitingInterval = time.Minute
+	queryTimeout    = 30 * time.Second
+	// idleTurn is roughly how long a turn takes that finds nothing to send.
+	idleTurn = 5 * time.Millisecond
+)
+
+// A watcher runs a hub's queries, one at a time, while the hub has subscribers.
+type watcher struct {
+	hub     *Hub
+	stop    context.CancelFunc
+	ended   sync.WaitGroup
+	changed chan struct{}         // signals a change of polls
+	polls   map[time.Duration]int // counts the subscribers by Poll; guarded by hub.mu
+
+	searchAt, waitingAt time.Time
+	highest             int64            // the highest seq that a check has seen, or -1 before the first search
+	sums                map[string]int64 // the result of the last check
+	sawRows             bool             // a check has returned rows since the last search
+}
+
+// Subscribe adds s until the returned function is called. The last subscriber to leave waits for
+// the hub's goroutine to end.
+func (h *Hub) Subscribe(s *Subscriber) (unsubscribe func()) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.subscribers[s.Topic] == nil {
+		h.subscribers[s.Topic] = map[*Subscriber]struct{}{}
+	}
+	h.subscribers[s.Topic][s] = struct{}{}
+	if h.watcher == nil {
+		ctx, stop := context.WithCancel(context.Background())
+		w := &watcher{hub: h, stop: stop, changed: make(chan struct{}, 1), polls: map[time.Duration]int{}, highest: -1}
+		w.ended.Go(func() { w.run(ctx) })
+		h.watcher = w
+	}
+	w := h.watcher
+	if w.polls[s.Poll]++; w.polls[s.Poll] == 1 {
+		select {
+		case w.changed <- struct{}{}:
+		default:
+		}
+	}
+	return func() {
+		h.mu.Lock()
+		if delete(h.subscribers[s.Topic], s); len(h.subscribers[s.Topic]) == 0 {
+			delete(h.subscribers, s.Topic)
+		}
+		if w.polls[s.Poll]--; w.polls[s.Poll] == 0 {
+			delete(w.polls, s.Poll)
+		}
+		last := len(w.polls) == 0
+		if last {
+			h.watcher = nil
+		}
+		h.mu.Unlock()
+		if last {
+			w.stop()
+			w.ended.Wait()
+		}
+	}
+}
+
+// schedule returns the shortest Poll of the subscribers, and whether any requests the check.
+func (w *watcher) schedule() (poll time.Duration, check bool) {
+	w.hub.mu.Lock()
+	defer w.hub.mu.Unlock()
+	for p := range w.polls {
+		if p == 0 {
+			p, check = DefaultPoll, true
+		}
+		if poll == 0 || p < poll {
+			poll = p
+		}
+	}
+	return poll, check
+}
+
+func (w *watcher) run(ctx context.Context) {
+	var polled time.Time
+	for ctx.Err() == nil {
+		poll, check := w.schedule()
+		if poll == 0 {
+			return
+		}
+		if time.Since(polled) >= poll {
+			w.search(ctx, check)
+			polled = time.Now()
+		}
+		pause := poll - time.Since(polled)
+		if check && w.highest >= 0 {
+			// A slow database is checked less often. After an error, only the search runs.
+			if began := time.Now(); w.check(ctx) == nil {
+				pause = min(pause, max(CheckInterval, 3*time.Since(began)))
+			}
+		}
+		sleep.Until(ctx, pause, w.changed)
+	}
+}
+
+// queryContext returns the context of a query. It ends only some time after ctx, because canceling
+// a query closes its connection.
+func queryContext(ctx context.Context) (context.Context, func()) {
+	query, cancel := context.WithTimeout(context.WithoutCancel(ctx), queryTimeout)
+	stop := context.AfterFunc(ctx, func() {
+		sleep.For(query, time.Second)
+		cancel()
+	})
+	return query, func() { stop(); cancel() }
+}
+
+// search wakes the topics that have due rows: retries, delayed and released rows, the rows of a
+// crashed relay, and new rows that no check has seen.
+//
+// It is slow on PostgreSQL while a long transaction keeps vacuum from removing sent rows. A turn
+// skips those rows, so if a turn for each topic costs less, most searches are replaced by that.
+func (w *watcher) search(ctx context.Context, check bool) {
+	began := time.Now()
+	if began.Before(w.searchAt) {
+		w.wakeAll(nil)
+		return
+	}
+	waiting := !began.Before(w.waitingAt)
+	query, done := queryContext(ctx)
+	defer done()
+	topics, err := w.hub.store.DueTopics(query, waiting)
+	if err != nil {
+		if ctx.Err() == nil {
+			w.wakeAll(err) // the turns report the error, and back off
+		}
+		return
+	}
+	if waiting {
+		w.waitingAt = began.Add(waitingInterval)
+	}
+	w.hub.mu.Lock()
+	turns := time.Duration(len(w.hub.subscribers)) * idleTurn
+	w.hub.mu.Unlock()
+	if took := time.Since(began); took > max(turns, DefaultPoll/10) {
+		w.searchAt = began.Add(min(10*took, waitingInterval))
+	}
+	w.wake(topics, false)
+	// If there are rows but the checks saw none, the table's sequence may have been restarted.
+	if check && (w.highest < 0 || len(topics) > 0 && !w.sawRows) {
+		if highest, err := w.hub.store.HighestSeq(query); err == nil && (highest > 0 || w.highest < 0) {
+			w.highest = highest
+		}
+	}
+	w.sawRows = false
+}
+
+// check wakes the topics whose recent rows have changed. Its cost depends on neither the number
+// of topics nor the backlog.
+func (w *watcher) check(ctx context.Context) error {
+	query, done := queryContext(ctx)
+	defer done()
+	recent, err := w.hub.store.RecentRows(query, w.highest-lateRows)
+	if err != nil {
+		return err
+	}
+	var changed []string
+	sums := make(map[string]int64, len(recent))
+	for _, r := range recent {
+		if r.Sum != 0 && r.Sum != w.sums[r.Topic] {
+			changed = append(changed, r.Topic)
+		}
+		sums[r.Topic], w.highest, w.sawRows = r.Sum, max(w.highest, r.Highest), true
+	}
+	w.sums = sums
+	w.wake(changed, true)
+	return nil
+}
+
+// wake calls the subscribers of topics. If checked is set, it skips those that have a Poll.
+func (w *watcher) wake(topics []string, checked bool) {
+	for _, topic := range topics {
+		for _, s := range w.hub.subscribersOf(topic, "") {
+			if !checked || s.Poll == 0 {
+				s.Wake(topic)
+			}
+		}
+	}
+}
+
+// wakeAll calls the subscribers of each single topic, and reports err unless it is nil.
+func (w *watcher) wakeAll(err error) {
+	for _, s := range w.hub.subscribersOf() {
+		if s.Topic != "" {
+			s.Wake(s.Topic)
+		}
+		if err != nil && s.Failed != nil {
+			s.Failed(err)
+		}
+	}
+}
+
+// subscribersOf returns the subscribers of the given topics, or without topics all subscribers.
+func (h *Hub) subscribersOf(topics ...string) (found []*Subscriber) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(topics) == 0 {
+		for topic := range h.subscribers {
+			topics = append(topics, topic)
+		}
+	}
+	for _, topic := range topics {
+		for s := range h.subscribers[topic] {
+			found = append(found, s)
+		}
+	}
+	return found
+}

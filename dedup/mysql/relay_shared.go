@@ -1,0 +1,89 @@
+package mysql
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/onceline/onceline/dedup/internal/relayhub"
+	"github.com/onceline/onceline/dedup/internal/sqltx"
+)
+
+// relayLink is embedded under this name, so that it is not an exported field.
+type relayLink = relayhub.Link
+
+// sharedOutbox implements [relayhub.Store].
+type sharedOutbox struct {
+	sqltx.Outbox
+	s *Store
+}
+
+// shareRelays sets up what the store's relays share.
+func (s *Store) shareRelays() {
+	s.outbox = &sharedOutbox{s: s}
+	if s.outbox.Now = s.o.Now; s.o.Now == nil {
+		s.outbox.Now = time.Now
+	}
+	s.outbox.Transact = func(ctx context.Context, f func(sqltx.Session) error) error {
+		return s.Transact(ctx, func(tx *sql.Tx) error { return f(outboxSession{s, tx}) })
+	}
+	relayhub.Attach(&s.relayLink, s, s.outbox)
+}
+
+func (x *sharedOutbox) PoolSize() int { return x.s.db.Stats().MaxOpenConnections }
+
+// DueTopics runs one statement, outside a transaction. Each SELECT has a form for which the server
+// reads only the first index entry of each lane.
+func (x *sharedOutbox) DueTopics(ctx context.Context, waiting bool) (topics []string, err error) {
+	const lanes = "SELECT topic, state, lane, min(due) AS due FROM onceline_outbox {by due} "
+	query := "SELECT topic FROM (" + lanes + "GROUP BY topic, state, lane) l WHERE state = 0 AND (due <= {now} OR ?) UNION " +
+		"SELECT topic FROM (SELECT topic, state, lane, min(seq) FROM onceline_outbox {by due} WHERE due IS NULL GROUP BY topic, state, lane) l WHERE state = 0"
+	rows, err := x.s.db.QueryContext(ctx, x.s.bind(query, waiting))
+	if err = sqltx.Each(rows, err, sqltx.CollectColumn(&topics)); number(err) == noSuchIndex {
+		x.s.dueIndex.Store(false)
+	}
+	return topics, relayError(outsideTx(err))
+}
+
+func (x *sharedOutbox) RecentRows(ctx context.Context, after int64) (recent []relayhub.Recent, err error) {
+	rows, err := x.s.db.QueryContext(ctx, sqltx.RecentQuery("onceline_outbox FORCE INDEX (PRIMARY)", fmt.Sprint(after)))
+	err = sqltx.Each(rows, err, sqltx.CollectRecent(&recent))
+	return recent, err
+}
+
+// bind returns a statement of a [sqltx.Session] with its arguments as literals.
+func (s *Store) bind(query string, args ...any) string {
+	byDue := "FORCE INDEX (onceline_outbox_waiting)"
+	if s.dueIndex.Load() {
+		byDue = "FORCE INDEX (onceline_outbox_due)"
+	}
+	now := s.clock()
+	query = strings.NewReplacer("{outbox}", "onceline_outbox", "{now}", now, "{by due}", byDue, "{by key}", "FORCE INDEX (onceline_outbox_blocks)",
+		"{b.key}", "b.blocks", "{o.due}", "o.due", "{o.ready}", "(o.due IS NULL OR o.due <= "+now+")", "{no due}", "NULL").Replace(query)
+	return sqltx.Bind(query, args, func(arg any) string {
+		if text, ok := arg.(string); ok {
+			return quoted(text)
+		}
+		return fmt.Sprint(arg)
+	})
+}
+
+// outboxSession implements [sqltx.Session].
+type outboxSession struct {
+	s  *Store
+	tx *sql.Tx
+}
+
+func (s outboxSession) Query(ctx context.Context, row func(sqltx.Scanner) error, query string, args ...any) error {
+	return each(ctx, s.tx, s.s.bind(query, args...), row)
+}
+
+func (s outboxSession) Change(ctx context.Context, seqs []int64, set, condition string, args ...any) error {
+	statement := deleteRows(seqs)
+	if set != "" {
+		statement = updateRows(seqs, set)
+	}
+	return execAll(ctx, s.tx, s.s.bind(statement+" WHERE "+condition, args...))
+}

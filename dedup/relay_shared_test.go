@@ -1,0 +1,201 @@
+package dedup_test
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/dedup/sqlite"
+	"github.com/onceline/onceline/internal/bubbletest"
+)
+
+// timedBroker confirms a message after latency, and records how long it took to arrive. It never
+// responds to a message whose key begins with "silent".
+type timedBroker struct {
+	fakePublisher
+	latency time.Duration
+
+	mu     sync.Mutex
+	delays map[string]time.Duration // by ID
+	copies int
+	silent map[string]bool // the IDs that got no response
+}
+
+func newTimedBroker(latency time.Duration) *timedBroker {
+	return &timedBroker{fakePublisher: fakePublisher{window: time.Hour}, latency: latency, delays: map[string]time.Duration{}, silent: map[string]bool{}}
+}
+
+func (b *timedBroker) OpenPublisher(context.Context, string, ...broker.PublisherOption) (broker.Publisher, error) {
+	return b, nil
+}
+
+func (b *timedBroker) Publish(ctx context.Context, msgs ...broker.Message) ([]broker.Receipt, error) {
+	receipts, wait := make([]broker.Receipt, len(msgs)), time.After(b.latency)
+	b.mu.Lock()
+	for i, m := range msgs {
+		if strings.HasPrefix(m.Key, "silent") {
+			b.silent[m.ID], receipts[i].Err, wait = true, context.DeadlineExceeded, nil
+		} else if _, seen := b.delays[m.ID]; seen {
+			b.copies++
+			receipts[i].Verdict = broker.Duplicate
+		} else {
+			b.delays[m.ID], receipts[i].Verdict = time.Since(m.Time), broker.Stored
+		}
+	}
+	b.mu.Unlock()
+	select {
+	case <-wait:
+	case <-ctx.Done():
+	}
+	return receipts, nil
+}
+
+// runRelays runs all topics of a new SQLite store in virtual time while scenario adds messages.
+// clockReads counts how often the store has read its clock, which it does for each search and turn.
+func runRelays(t *testing.T, to func() *timedBroker, scenario func(add func(topic string, msgs ...broker.Message), clockReads *atomic.Int64)) (b *timedBroker) {
+	path := filepath.Join(t.TempDir(), "a.db")
+	bubbletest.Run(t, func(t *testing.T) {
+		var clockReads atomic.Int64
+		store, err := sqlite.Open(t.Context(), path, sqlite.Options{Now: func() time.Time { clockReads.Add(1); return time.Now() }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer store.Close()
+		b = to()
+		ctx, stop := context.WithCancel(t.Context())
+		ended := make(chan error)
+		go func() {
+			ended <- dedup.NewRelays(store, b, dedup.RelayOptions{ErrorHook: func(error) {}}, nil).Run(ctx)
+		}()
+		scenario(func(topic string, msgs ...broker.Message) {
+			out := dedup.NewOutbox(store, topic, dedup.OutboxOptions{})
+			if err := out.InTx(ctx, func(tx *sql.Tx) error { return out.AddTx(ctx, tx, msgs...) }); err != nil {
+				t.Error(err)
+			}
+		}, &clockReads)
+		stop()
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	})
+	return b
+}
+
+func TestIdleTopicsCostNoTurnAndNoGoroutine(t *testing.T) {
+	const topics = 40
+	b := runRelays(t, func() *timedBroker { return newTimedBroker(0) }, func(add func(string, ...broker.Message), clockReads *atomic.Int64) {
+		idle := func() (reads int64, goroutines int) {
+			time.Sleep(1510 * time.Millisecond)
+			before := clockReads.Load()
+			time.Sleep(3 * time.Second)
+			return clockReads.Load() - before, runtime.NumGoroutine()
+		}
+		add("0", broker.Message{})
+		oneReads, oneGoroutines := idle()
+		for i := 1; i < topics; i++ {
+			add(fmt.Sprint(i), broker.Message{})
+		}
+		if reads, goroutines := idle(); reads != oneReads || goroutines > oneGoroutines+topics/2 {
+			t.Errorf("%d topics: %d clock reads and %d goroutines; one topic: %d and %d", topics, reads, goroutines, oneReads, oneGoroutines)
+		}
+	})
+	for id, delay := range b.delays {
+		if delay > 25*time.Millisecond {
+			t.Errorf("%s reached the broker after %v", id, delay)
+		}
+	}
+	if len(b.delays) != topics {
+		t.Errorf("sent %d of %d", len(b.delays), topics)
+	}
+}
+
+// The keys that share the first Publish with a silent key wait for its timeout. No other key does.
+func TestSilentKeysDelayNoOtherKey(t *testing.T) {
+	const seconds, keys = 40, 5
+	b := runRelays(t, func() *timedBroker { return newTimedBroker(10 * time.Millisecond) }, func(add func(string, ...broker.Message), _ *atomic.Int64) {
+		for second := range seconds {
+			msgs := []broker.Message{{Key: fmt.Sprint("silent", second%8)}}
+			for key := range keys {
+				msgs = append(msgs, broker.Message{ID: fmt.Sprint(second, "/", key), Key: fmt.Sprint(min(second, 1), "/", key)})
+			}
+			add("orders", msgs...)
+			time.Sleep(time.Second)
+		}
+	})
+	for id, delay := range b.delays {
+		if delay > 150*time.Millisecond {
+			t.Errorf("%s reached the broker after %v", id, delay)
+		}
+	}
+	if len(b.delays) != seconds*keys || b.copies > 0 {
+		t.Errorf("sent %d of %d, with %d copies", len(b.delays), seconds*keys, b.copies)
+	}
+}
+
+func TestSlowBrokerGetsEachMessageOnce(t *testing.T) {
+	const rounds, keys = 4, 10
+	b := runRelays(t, func() *timedBroker { return newTimedBroker(3 * time.Second) }, func(add func(string, ...broker.Message), _ *atomic.Int64) {
+		var msgs []broker.Message
+		for i := range rounds * keys {
+			msgs = append(msgs, broker.Message{ID: fmt.Sprint(i), Key: fmt.Sprint(i % keys)})
+		}
+		add("orders", msgs...)
+		time.Sleep(rounds*3*time.Second + time.Second)
+	})
+	for i := keys; i < rounds*keys; i++ {
+		if b.delays[fmt.Sprint(i)] < b.delays[fmt.Sprint(i-keys)]+3*time.Second {
+			t.Errorf("message %d was sent before the previous one of its key was confirmed", i)
+		}
+	}
+	if len(b.delays) != rounds*keys || b.copies > 0 {
+		t.Errorf("sent %d of %d, with %d copies", len(b.delays), rounds*keys, b.copies)
+	}
+}
+
+// Each message that is sent to a silent broker may later be held, so a relay tries only a few.
+func TestFewMessagesAreSentToASilentBroker(t *testing.T) {
+	b := runRelays(t, func() *timedBroker { return newTimedBroker(0) }, func(add func(string, ...broker.Message), _ *atomic.Int64) {
+		msgs := make([]broker.Message, 500)
+		for i := range msgs {
+			msgs[i].Key = fmt.Sprint("silent", i)
+		}
+		add("orders", msgs...)
+		time.Sleep(time.Minute)
+	})
+	if n := len(b.silent); n < 100 || n > 220 {
+		t.Errorf("%d messages were tried, want one or two batches and a few single messages", n)
+	}
+}
+
+// wrappedStore is another package's store. It has only the exported interfaces.
+type wrappedStore struct {
+	dedup.OutboxStore
+	dedup.OutboxInspector
+}
+
+func TestRelaysListTopicsWithAnInspector(t *testing.T) {
+	r := newTxRig(t, filepath.Join(t.TempDir(), "a.db"))
+	defer r.close()
+	b := newTimedBroker(0)
+	if err := dedup.NewRelays(&fakeOutbox{}, b, dedup.RelayOptions{}, nil).Run(t.Context()); !errors.Is(err, broker.ErrUnsupported) {
+		t.Errorf("without an inspector: %v", err)
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	var sent atomic.Int64
+	r.must(dedup.NewRelays(wrappedStore{r.store.Store, r.store.Store}, b, dedup.RelayOptions{Published: func(p dedup.RelayPublish) {
+		if sent.Add(int64(p.Messages)) == txMessages {
+			stop()
+		}
+	}}, nil).Run(ctx))
+}

@@ -1,0 +1,95 @@
+package sqlite
+
+import (
+	"context"
+	"database/sql"
+	"math"
+	"strconv"
+	"strings"
+
+	"github.com/onceline/onceline/dedup/internal/relayhub"
+	"github.com/onceline/onceline/dedup/internal/sqltx"
+)
+
+// relayLink is embedded under this name, so that it is not an exported field.
+type relayLink = relayhub.Link
+
+// sharedOutbox implements [relayhub.Store].
+type sharedOutbox struct {
+	sqltx.Outbox
+	s *Store
+}
+
+// shareRelays sets up what the store's relays share.
+func (s *Store) shareRelays() {
+	s.outbox = &sharedOutbox{s: s}
+	s.outbox.Now = s.o.Now
+	s.outbox.Transact = func(ctx context.Context, f func(sqltx.Session) error) error {
+		return s.Transact(ctx, func(tx *sql.Tx) error { return f(outboxSession{s, tx}) })
+	}
+	relayhub.Attach(&s.relayLink, s, s.outbox)
+}
+
+// PoolSize reports no limit, because a turn holds no connection while it publishes.
+func (*sharedOutbox) PoolSize() int { return 0 }
+
+// dueTopicsText jumps from one topic with waiting rows to the next, and in each topic from one
+// lane to the next, until it finds a due row.
+const dueTopicsText = `WITH RECURSIVE t (topic) AS (SELECT min(topic) FROM onceline_outbox WHERE state = 0
+		UNION ALL SELECT (SELECT min(n.topic) FROM onceline_outbox n WHERE n.state = 0 AND n.topic > t.topic) FROM t WHERE t.topic IS NOT NULL)
+	SELECT topic FROM t WHERE topic IS NOT NULL AND (WITH RECURSIVE g (lane) AS (SELECT -1
+		UNION ALL SELECT (SELECT min(n.lane) FROM onceline_outbox n WHERE n.topic = t.topic AND n.state = 0 AND n.lane > g.lane) FROM g WHERE g.lane IS NOT NULL)
+		SELECT 1 FROM g WHERE (SELECT coalesce(o.due, 0) FROM onceline_outbox o WHERE o.topic = t.topic AND o.state = 0 AND o.lane = g.lane ORDER BY o.due LIMIT 1) <= ?)`
+
+// DueTopics and RecentRows run outside a transaction, so they don't take the write lock.
+func (x *sharedOutbox) DueTopics(ctx context.Context, waiting bool) (topics []string, err error) {
+	until := x.s.o.Now().UnixMicro()
+	if waiting {
+		until = math.MaxInt64
+	}
+	rows, err := x.s.db.QueryContext(ctx, dueTopicsText, until)
+	err = sqltx.Each(rows, err, sqltx.CollectColumn(&topics))
+	return topics, wrapRelay(err)
+}
+
+func (x *sharedOutbox) RecentRows(ctx context.Context, after int64) (recent []relayhub.Recent, err error) {
+	rows, err := x.s.db.QueryContext(ctx, sqltx.RecentQuery("onceline_outbox", "?"), after)
+	err = sqltx.Each(rows, err, sqltx.CollectRecent(&recent))
+	return recent, err
+}
+
+// outboxSession implements [sqltx.Session].
+type outboxSession struct {
+	s  *Store
+	tx *sql.Tx
+}
+
+// bind returns the statement and its arguments as SQLite takes them.
+func (s outboxSession) bind(query string, args []any) (_ string, bound []any) {
+	query = sqltx.Bind(query, args, func(arg any) string {
+		if in, ok := arg.(sqltx.In); ok {
+			return in.String()
+		}
+		bound = append(bound, arg)
+		return "?"
+	})
+	now := strconv.FormatInt(s.s.o.Now().UnixMicro(), 10)
+	return strings.NewReplacer("{outbox}", "onceline_outbox", "{now}", now, "{by due}", "", "{by key}", "INDEXED BY onceline_outbox_stopped",
+		"{b.key}", "b.hash", "{o.due}", "o.due", "{o.ready}", "(o.due IS NULL OR o.due <= "+now+")", "{no due}", "NULL").Replace(query), bound
+}
+
+func (s outboxSession) Query(ctx context.Context, row func(sqltx.Scanner) error, query string, args ...any) error {
+	query, args = s.bind(query, args)
+	return each(ctx, s.tx, row, query, args...)
+}
+
+// Change names no index, so that SQLite finds the rows by their seqs.
+func (s outboxSession) Change(ctx context.Context, seqs []int64, set, condition string, args ...any) error {
+	statement := "DELETE FROM {outbox} NOT INDEXED"
+	if set != "" {
+		statement = "UPDATE {outbox} NOT INDEXED SET " + set
+	}
+	query, args := s.bind(statement+" WHERE "+condition+" AND seq ?", append(args, sqltx.In(seqs)))
+	_, err := s.tx.ExecContext(ctx, query, args...)
+	return err
+}
