@@ -24,6 +24,8 @@ type relayFlags struct {
 	from, schema, to, topic     string
 	metrics                     string
 	transactor                  string
+	allTopics                   bool
+	except                      []string
 	migrate, once, pass         bool
 	verbose, resend             bool
 	workers, batch              int
@@ -33,10 +35,14 @@ type relayFlags struct {
 func newRelay() *cobra.Command {
 	var f relayFlags
 	cmd := &cobra.Command{
-		Use:   "relay --from DATABASE --to URL --topic TOPIC",
+		Use:   "relay --from DATABASE --to URL (--topic TOPIC | --all-topics)",
 		Short: "Publish the messages of an outbox table to a broker",
 		Long: `Publish the messages that applications have written to a topic's outbox, and delete each
 one once the broker has it.
+
+--all-topics sends every topic of the outbox, including those that appear later. A topic that
+is missing on the broker is reported and retried, and doesn't delay the others. Use --except
+for each topic that has a relay with --transactor, or that belongs to another broker.
 
 --from is postgres://…, mysql://…, mariadb://…, sqlite://PATH or the path of a SQLite file.
 Add ?waive=SETTING for a managed database that is durable without a setting that the relay
@@ -59,7 +65,7 @@ without authentication, and each scrape queries the backlog. See docs/operations
 Exit codes: 0 interrupted, or --once sent everything; 1 --once left messages behind; 2 a wrong
 command line or an unsuitable database; 3 the database or the broker is unreachable.`,
 		Example: `  onceline relay --from postgres://relay@db/shop --to nats://127.0.0.1:4222 --topic orders
-  onceline relay --from mysql://relay@db/shop --to sqs:// --topic orders
+  onceline relay --from mysql://relay@db/shop --to sqs:// --all-topics
   onceline relay --from shop.db --to kafka://127.0.0.1:9092 --topic orders --once
   onceline relay --from shop.db --to nats:// --topic orders --metrics 127.0.0.1:9464
   onceline relay --from shop.db --to kafka://127.0.0.1:9092 --topic orders --transactor shop-relay`,
@@ -74,14 +80,16 @@ command line or an unsuitable database; 3 the database or the broker is unreacha
 	flags := cmd.Flags()
 	outboxFlags(cmd, &f.from, &f.schema, &f.topic)
 	secretFlag(flags, &f.to, "to", urlEnv, "broker URL; see 'onceline help urls'")
+	flags.BoolVar(&f.allTopics, "all-topics", false, "send every topic of the outbox, instead of --topic")
+	flags.StringSliceVar(&f.except, "except", nil, "topics that --all-topics leaves in the outbox")
 	flags.StringVar(&f.transactor, "transactor", "", "publish in broker transactions with this transactional ID")
 	flags.BoolVar(&f.migrate, "migrate", false, "create missing tables")
 	flags.BoolVar(&f.once, "once", false, "exit when nothing more can be sent")
 	flags.BoolVar(&f.pass, "pass", false, "don't let a held or parked message block later messages of its key")
 	flags.BoolVar(&f.resend, "resend-after-window", false, "resend unconfirmed messages after the dedup window instead of holding them; consumers need an inbox")
-	flags.IntVar(&f.workers, "workers", 2, "concurrent batches")
+	flags.IntVar(&f.workers, "workers", 2, "concurrent batches of a topic")
 	flags.IntVar(&f.batch, "batch", 0, "maximum messages per batch (default 100 to 2000, by the backlog; 500 with --transactor)")
-	flags.DurationVar(&f.poll, "poll", 0, "interval for polling the outbox (default 1s, and on PostgreSQL a check for new messages every 25ms)")
+	flags.DurationVar(&f.poll, "poll", 0, "interval for polling the outbox (default 1s, and a check for new messages every 25ms)")
 	flags.DurationVar(&f.window, "window", 0, "the broker's dedup window (default as the broker reports)")
 	flags.DurationVar(&f.every, "every", 10*time.Second, "print statistics at this interval; 0 prints them only on exit")
 	flags.StringVar(&f.metrics, "metrics", "", "serve Prometheus metrics on HOST:PORT")
@@ -101,8 +109,12 @@ func outboxFlags(cmd *cobra.Command, from, schema, topic *string) {
 
 func (f *relayFlags) check() error {
 	switch {
-	case f.topic == "":
-		return errors.New("relay: --topic is missing")
+	case f.topic == "" && !f.allTopics:
+		return errors.New("relay: --topic is missing; to send every topic, give --all-topics")
+	case f.allTopics && (f.topic != "" || f.transactor != ""):
+		return errors.New("relay: --all-topics can't be combined with --topic or --transactor")
+	case len(f.except) > 0 && !f.allTopics:
+		return errors.New("relay: --except needs --all-topics")
 	case f.to == "":
 		return fmt.Errorf("relay: no broker: give --to, or set %s", urlEnv)
 	case f.transactor != "" && (f.window != 0 || f.workers != 2):
@@ -120,11 +132,18 @@ func (f *relayFlags) check() error {
 	return nil
 }
 
+// allTopicsPool sizes the pool for --all-topics. The relays use a quarter of it.
+const allTopicsPool = 20
+
 func (f *relayFlags) run(ctx context.Context, stdout, stderr io.Writer) error {
 	if err := f.check(); err != nil {
 		return err
 	}
-	box, err := database.OpenOutbox(ctx, f.from, f.schema, f.migrate, f.workers)
+	connections := f.workers
+	if f.allTopics {
+		connections = max(connections, allTopicsPool)
+	}
+	box, err := database.OpenOutbox(ctx, f.from, f.schema, f.migrate, connections)
 	if err != nil {
 		return err
 	}
@@ -144,16 +163,13 @@ func (f *relayFlags) run(ctx context.Context, stdout, stderr io.Writer) error {
 	defer closeAndLog(conn, stderr)
 	o := dedup.RelayOptions{Workers: f.workers, Batch: f.batch, Poll: f.poll, Window: f.window, Pass: f.pass, StopTimeout: f.within,
 		ResendAfterWindow: f.resend, ErrorHook: func(err error) { log.Printf("onceline: %v", err) }}
-	if box.Listener != nil && !f.once {
-		o.Listen = box.Listener(f.topic)
-	}
 	numbers := cli.NewWriter(stdout)
-	watch, unwatch, err := f.setUpMonitoring(box, &o, numbers, log)
+	telemetry, stopMetrics, err := f.serveMetrics(log)
 	if err != nil {
 		return err
 	}
-	defer unwatch()
-	r, err := f.newRelay(ctx, box, conn, o)
+	defer stopMetrics()
+	r, err := f.newRelay(ctx, box, conn, o, telemetry, numbers)
 	if err != nil {
 		return err
 	}
@@ -164,9 +180,11 @@ func (f *relayFlags) run(ctx context.Context, stdout, stderr io.Writer) error {
 			log.Printf("onceline: close the relay: %v", err)
 		}
 	}()
-	watch(r)
+	if telemetry != nil {
+		r.export(telemetry)
+	}
 	printStats := func(ctx context.Context) (dedup.OutboxBacklog, error) {
-		b, err := box.OutboxBacklog(ctx, f.topic)
+		b, err := r.backlog(ctx)
 		if err != nil {
 			numbers.Printf("%s; backlog unknown: %v", database.DescribeRelay(r.Stats()), err)
 			return b, err
@@ -213,59 +231,28 @@ func (f *relayFlags) run(ctx context.Context, stdout, stderr io.Writer) error {
 	return nil
 }
 
-// setUpMonitoring sets up metrics if --metrics is set, and a line of output per publish if
-// --verbose is set. Pass the relay to the returned watch function once it is
-// created, and call unwatch when it has stopped.
-func (f *relayFlags) setUpMonitoring(box *database.Outbox, o *dedup.RelayOptions, numbers, log *cli.Writer) (watch func(*dedup.Relay), unwatch func(), err error) {
-	printPublish := func(dedup.RelayPublish) {}
-	if f.verbose {
-		printPublish = func(p dedup.RelayPublish) {
-			line := fmt.Sprintf("published %d in %v", p.Messages, p.Took.Round(time.Microsecond))
-			if p.Retried > 0 {
-				line += fmt.Sprintf("; %d were retries, first sent up to %v ago", p.Retried, p.RetryAge.Round(time.Millisecond))
-			}
-			numbers.Printf("%s", line)
-		}
-		o.Published = printPublish
-	}
+// serveMetrics serves metrics until stop is called. Without --metrics, t is nil.
+func (f *relayFlags) serveMetrics(log *cli.Writer) (t *otel.Telemetry, stop func(), err error) {
 	if f.metrics == "" {
-		return func(*dedup.Relay) {}, func() {}, nil
+		return nil, func() {}, nil
 	}
 	failed := func(err error) { log.Printf("onceline: %v", err) }
 	m, err := metrics.Serve(f.metrics, failed)
 	if err != nil {
 		return nil, nil, cli.Failed(fmt.Errorf("--metrics: %w", err))
 	}
-	t, err := otel.New(otel.WithMeterProvider(m), otel.WithErrorHook(failed))
+	t, err = otel.New(otel.WithMeterProvider(m), otel.WithErrorHook(failed))
 	if err != nil {
 		return nil, nil, cli.Failed(errors.Join(err, m.Close(context.Background())))
 	}
-	export := t.Published(f.topic)
-	o.Published = func(p dedup.RelayPublish) { export(p); printPublish(p) }
-	t.Outbox(f.topic, box)
 	log.Printf("onceline: metrics at %s", m.URL)
-	return func(r *dedup.Relay) { t.Relay(r) }, func() {
+	return t, func() {
 		ctx, cancel := context.WithTimeout(context.Background(), cli.CloseTimeout)
 		defer cancel()
 		if err := errors.Join(t.Close(), m.Close(ctx)); err != nil {
 			failed(fmt.Errorf("metrics: %w", err))
 		}
 	}, nil
-}
-
-// newRelay creates a plain relay, or a transactional one if --transactor is set.
-func (f *relayFlags) newRelay(ctx context.Context, box *database.Outbox, conn broker.Conn, o dedup.RelayOptions) (*dedup.Relay, error) {
-	to, err := conn.OpenPublisher(ctx, f.topic) // with --transactor, this only checks that the topic exists
-	if err != nil {
-		return nil, cli.Classify(err)
-	}
-	if f.transactor == "" {
-		return dedup.NewRelay(box, f.topic, to, o), nil
-	}
-	if err := box.VerifyRelays(ctx); err != nil {
-		return nil, cli.Classify(err)
-	}
-	return dedup.NewTransactionalRelay(box, f.topic, conn, f.transactor, o), nil
 }
 
 type relayHeldFlags struct {

@@ -232,6 +232,20 @@ func relays[T any](t *testing.T, store dedup.OutboxDriver[T], from string, more 
 			t.Errorf("%s hasn't come: %s", id, stdout)
 		}
 	}
+
+	// With --all-topics, a topic that the broker lacks doesn't stop the others.
+	write(broker.Message{ID: "a6"})
+	absent := dedup.NewOutbox(store, "absent", dedup.OutboxOptions{})
+	if err := absent.InTx(t.Context(), func(tx T) error { return absent.AddTx(t.Context(), tx, broker.Message{}) }); err != nil {
+		t.Fatal(err)
+	}
+	all := append([]string{"relay", "--from", from, "--to", url, "--all-topics", "--once"}, more...)
+	if stdout, stderr, code = onceline(t.Context(), all...); code == 0 || !strings.Contains(stdout, "sent 1 ") || !strings.Contains(stderr, "relay of absent") {
+		t.Errorf("exit %d: %s%s", code, stdout, stderr)
+	}
+	if stdout, stderr, code = onceline(t.Context(), append(all, "--except", "absent")...); code != 0 || !strings.Contains(stdout, "0 waiting") {
+		t.Errorf("exit %d: %s%s", code, stdout, stderr)
+	}
 }
 
 // failing refuses every write.
@@ -250,6 +264,8 @@ func TestRelayRejectsWrongCommandLines(t *testing.T) {
 		says string
 	}{
 		{[]string{"--from", path, "--to", url}, report.ExitUsage, "--topic"},
+		{[]string{"--all-topics", "--topic", "orders", "--from", path, "--to", url}, report.ExitUsage, "can't be combined"},
+		{[]string{"--except", "a", "--topic", "orders", "--from", path, "--to", url}, report.ExitUsage, "--except needs"},
 		{[]string{"--topic", "orders", "--to", url}, report.ExitUsage, "--from"},
 		{[]string{"--topic", "orders", "--from", path}, report.ExitUsage, "--to"},
 		{[]string{"--topic", "orders", "--from", path, "--to", url}, report.ExitUnknown, "no such file"},
