@@ -68,6 +68,10 @@ func runLateAck(ctx context.Context, b *bench.Bench, id, foreign boundary.Claim,
 		return err
 	}
 	holder, held, err := handOverMessage(ctx, b, pub, late)
+	if errors.Is(err, bench.ErrNotOvertaken) && !canOutlastHold(b) {
+		b.Skip(cannotFreeze, id, foreign)
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -107,6 +111,12 @@ func runLateAck(ctx context.Context, b *bench.Bench, id, foreign boundary.Claim,
 	}
 	return nil
 }
+
+// canOutlastHold reports whether the probe can make a consumer hold a message past its lease or
+// session. Without a lease the consumer must be frozen, or it would keep its session alive.
+func canOutlastHold(b *bench.Bench) bool { return b.Target.Lease > 0 || b.CanCrash() }
+
+const cannotFreeze = "consumers can't be frozen here: the instance has no URL, or the program doesn't call RunIfWorker"
 
 // startLateConsumer starts a consumer that will settle too late. If deliveries have a lease, it is
 // simulated in this process and only has to wait. Otherwise it is a child process, which can be

@@ -28,6 +28,10 @@ var beforeRedeliveryProbe = bench.Probe{
 // A consumer holds a message past its lease, or is frozen past its session, while no
 // other receiver is open. It acks, and only then does another receiver open.
 func probeBeforeRedelivery(ctx context.Context, b *bench.Bench) error {
+	if !canOutlastHold(b) {
+		b.Skip(cannotFreeze, boundary.SettleStaleBeforeRedelivery)
+		return nil
+	}
 	pub, err := b.SetupPublisher(ctx, nil)
 	if err != nil {
 		return err
@@ -145,8 +149,7 @@ func probeZombieSettle(ctx context.Context, b *bench.Bench) error {
 		return err
 	}
 	if !ok {
-		b.Skip("consumers can't be frozen here: the instance has no URL, or the program doesn't call RunIfWorker",
-			boundary.FenceZombie, boundary.SettleNackStale, boundary.SettleExtendStale)
+		b.Skip(cannotFreeze, boundary.FenceZombie, boundary.SettleNackStale, boundary.SettleExtendStale)
 		return nil
 	}
 	holder, held, err := handOverMessage(ctx, b, pub, zombie)
