@@ -264,7 +264,7 @@ func (b *Batch) Add() (*broker.Delivery, *Token) {
 	if b.deliveries == nil {
 		b.Grow(min(b.max, 8))
 	}
-	if n := cap(b.leases); len(b.leases) == n {
+	if n := min(cap(b.deliveries), cap(b.leases)); len(b.leases) == n {
 		if n < b.max {
 			b.Grow(min(b.max, 2*n))
 		} else { // keep deliveries beyond max, which would otherwise be stranded
@@ -280,17 +280,16 @@ func (b *Batch) Add() (*broker.Delivery, *Token) {
 // Grow reserves capacity for n deliveries in total. An adapter can call it if it knows
 // how many it will add.
 func (b *Batch) Grow(n int) {
-	if n <= cap(b.leases) {
-		return
-	}
 	if n > cap(b.deliveries) {
-		b.deliveries = append(makeDeliveries(n), b.deliveries...)
+		b.deliveries = append(takeSlice[broker.Delivery](&spareDeliveries, n), b.deliveries...)
 	}
-	leases := make([]lease, len(b.leases), n)
-	for i := range b.leases {
-		leases[i].token = b.leases[i].token
+	if n > cap(b.leases) {
+		leases := takeSlice[lease](&spareLeases, n)[:len(b.leases)]
+		for i := range b.leases {
+			leases[i].token = b.leases[i].token
+		}
+		b.leases = leases
 	}
-	b.leases = leases
 }
 
 // Len returns the number of deliveries that were added.
@@ -308,6 +307,7 @@ func (b *Batch) TokenAt(i int) *Token { return &b.leases[i].token }
 func (b *Batch) Keep(n int) {
 	if n < len(b.deliveries) {
 		clear(b.deliveries[n:])
+		clear(b.leases[n:])
 		b.deliveries, b.leases = b.deliveries[:n], b.leases[:n]
 	}
 }
@@ -333,9 +333,9 @@ func (b *Batch) seal(now time.Time, fenced bool) []broker.Delivery {
 		if keep != i {
 			b.deliveries[keep] = *d
 		}
-		if l.token.Ref != nil && len(b.leases) > 1 {
-			// Give the handle its own allocation. If it pointed into b.leases, one long-lived
-			// handle would keep the SDK's messages of the whole batch in memory.
+		if cap(b.leases) > 1 {
+			// Give the handle its own allocation, so that b.leases can be reused, and one
+			// long-lived handle doesn't keep the SDK's messages of the whole batch in memory.
 			own := &lease{token: l.token, receiver: l.receiver}
 			own.deadline.Store(l.deadline.Load())
 			l = own
@@ -344,6 +344,8 @@ func (b *Batch) seal(now time.Time, fenced bool) []broker.Delivery {
 		keep++
 	}
 	clear(b.deliveries[keep:])
+	recycleSlice(&spareLeases, b.leases)
+	b.leases = nil
 	return b.deliveries[:keep]
 }
 
