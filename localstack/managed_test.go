@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/testnet"
 	"github.com/onceline/onceline/localstack"
 )
 
@@ -110,7 +111,7 @@ func TestAdvertise(t *testing.T) {
 		if !strings.HasSuffix(url, plaintext) {
 			t.Errorf("%s would be taken for the real service", url)
 		}
-		conn, err := broker.Open(t.Context(), strings.Replace(url, host, "127.0.0.1", 1))
+		conn, err := broker.Open(t.Context(), testnet.WithKey(strings.Replace(url, host, "127.0.0.1", 1)))
 		noError(t, err)
 		noError(t, conn.Close(t.Context()))
 	}

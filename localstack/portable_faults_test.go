@@ -21,6 +21,7 @@ import (
 	_ "github.com/onceline/onceline/adapters/servicebus"
 	_ "github.com/onceline/onceline/adapters/sqs"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/testnet"
 	"github.com/onceline/onceline/localstack"
 )
 
@@ -42,7 +43,7 @@ func connect(t *testing.T, name string) *connected {
 	noError(t, err)
 	c := &connected{Emulator: stack.Emulators()[0], ctx: ctx, entity: broker.Entity{Topic: "orders", Group: "billing"}}
 	closeAtEnd(t, c)
-	url := c.URL()
+	url := testnet.WithKey(c.URL())
 	switch name {
 	case "streams":
 		_, port, _ := net.SplitHostPort(c.Address())

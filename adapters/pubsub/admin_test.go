@@ -3,6 +3,7 @@ package pubsub
 import (
 	"context"
 	"errors"
+	"net"
 	"net/url"
 	"strings"
 	"sync"
@@ -144,14 +145,24 @@ func TestURL(t *testing.T) {
 	}
 	for _, bad := range []string{"pubsub://h:1", "pubsub:///", "pubsub:///p/q", "pubsub://user:secret@127.0.0.1/p", "pubsub:///p?x=1", "pubsub:///p?pull-wait=1ms",
 		"pubsub:///p?exactly-once=secret", "pubsub:///p?exactly-once=true&exactly-once=false", "pubsub://a,b/p", "pubsub://127.0.0.1:0/p", "pubsub:///p#secret", "pubsub:///p?%zz=secret"} {
-		_, err := broker.Open(t.Context(), bad)
+		u, err := url.Parse(bad)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, opts, err := parseURL(u)
+		if err == nil {
+			_, err = collect(opts)
+		}
 		if !errors.Is(err, broker.ErrInvalid) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%s: %v", bad, err)
 		}
 	}
 	// An emulator's variable must not take TLS from a host that is none.
 	t.Setenv(emulatorVariable, s.addr)
-	if _, err := broker.Open(t.Context(), "pubsub://europe-west1-pubsub.googleapis.com/p"); !errors.Is(err, broker.ErrInvalid) {
+	toEmulator := grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "tcp", s.addr)
+	})
+	if _, err := Dial(t.Context(), "p", Endpoint("passthrough:///service.invalid:443"), ClientOptions(option.WithGRPCDialOption(toEmulator))); !errors.Is(err, broker.ErrInvalid) {
 		t.Errorf("a host beside the variable: %v", err)
 	}
 	byEnvironment, err := broker.Open(t.Context(), "pubsub:///my-project")

@@ -6,7 +6,10 @@ import (
 	"path/filepath"
 	"testing"
 
+	"google.golang.org/api/option"
+
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/testnet"
 )
 
 // Where the application default credentials lead to nothing that can be used, Dial
@@ -22,7 +25,7 @@ func TestDialWithoutLogin(t *testing.T) {
 				}
 			}
 			t.Setenv("GOOGLE_APPLICATION_CREDENTIALS", file)
-			c, err := Dial(t.Context(), "p")
+			c, err := Dial(t.Context(), "p", ClientOptions(option.WithEndpoint(testnet.Refusing(t))))
 			if err == nil {
 				_ = c.Close(t.Context())
 			}

@@ -23,7 +23,7 @@ func Example() {
 	go func() { _ = namespace.Serve(l) }()
 	defer namespace.Close(ctx)
 
-	conn, err := servicebus.Dial(ctx, "servicebus://"+l.Addr().String())
+	conn, err := servicebus.Dial(ctx, "servicebus://app:key@"+l.Addr().String())
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -15,6 +15,7 @@ import (
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/internal/bubbletest"
+	"github.com/onceline/onceline/internal/testnet"
 	"github.com/onceline/onceline/localstack/fault"
 	"github.com/onceline/onceline/localstack/memnet"
 	emulator "github.com/onceline/onceline/localstack/servicebus"
@@ -62,7 +63,7 @@ func virtualRun(t *testing.T, name string, test func(t *testing.T)) {
 // inVirtualTime relies on a bubble's clock starting in the year 2000.
 func inVirtualTime() bool { return time.Now().Year() < 2010 }
 
-func (n *namespace) url() string { return "servicebus://" + n.host }
+func (n *namespace) url() string { return testnet.WithKey("servicebus://" + n.host) }
 
 // dial opens a connection; the test closes it.
 func (n *namespace) dial(t testing.TB, opts ...Option) broker.Conn {

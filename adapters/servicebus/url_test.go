@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"net"
 	"net/url"
 	"strings"
 	"testing"
@@ -14,6 +15,7 @@ import (
 
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/testnet"
 	emulator "github.com/onceline/onceline/localstack/servicebus"
 )
 
@@ -62,18 +64,40 @@ func TestBadURLs(t *testing.T) {
 		"servicebus://localhost?session-idle=-1s", "servicebus://localhost?admin=secret", "servicebus://localhost?admin=example.com:80",
 		"servicebus://localhost?application-id=secret-that-is-much-too-long-for-it", "servicebus://k:se%3Bcret@localhost", "servicebus://localhost?%zzsecret",
 	} {
-		c, err := Dial(t.Context(), raw)
-		if !errors.Is(err, broker.ErrInvalid) || c != nil {
+		u, err := url.Parse(raw)
+		if err != nil {
+			t.Fatal(err)
+		}
+		parsed, err := parseTarget(u)
+		if err == nil {
+			_, err = collect(parsed.options)
+		}
+		if !errors.Is(err, broker.ErrInvalid) {
 			t.Errorf("%s: %v", raw, err)
 		} else if strings.Contains(err.Error(), "secret") {
 			t.Errorf("%s: the error shows it: %v", raw, err)
 		}
 	}
-	for _, s := range []string{"", "Endpoint=sb://h", "SharedAccessKeyName=k;SharedAccessKey=secret",
-		"Endpoint=sb://example.com;SharedAccessKeyName=k;SharedAccessKey=secret;UseDevelopmentEmulator=true", "Endpoint=://secret;SharedAccessKey=secret"} {
-		if c, err := FromConnectionString(s); !errors.Is(err, broker.ErrInvalid) || c != nil || strings.Contains(err.Error(), "secret") {
+	dead := testnet.Refusing(t)
+	refuse := func(context.Context) (net.Conn, error) { return nil, errors.New("dialled") }
+	for _, s := range []string{"", "Endpoint=sb://localhost", "SharedAccessKeyName=k;SharedAccessKey=secret",
+		"Endpoint=sb://namespace.invalid;SharedAccessKeyName=k;SharedAccessKey=secret;UseDevelopmentEmulator=true", "Endpoint=://secret;SharedAccessKey=secret"} {
+		if c, err := FromConnectionString(s, AdminEndpoint(dead), Dialer(refuse)); !errors.Is(err, broker.ErrInvalid) || c != nil || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%s: %v", s, err)
 		}
+	}
+}
+
+// The emulator's own URL has no key.
+func TestPlaintextURLWithoutAKeyGetsAPlaceholder(t *testing.T) {
+	t.Parallel()
+	parsed, err := parseTarget(&url.URL{Scheme: "servicebus", Host: "127.0.0.1:5672"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	const want = "Endpoint=sb://127.0.0.1:5672;SharedAccessKeyName=RootManageSharedAccessKey;SharedAccessKey=none;UseDevelopmentEmulator=true"
+	if got := parsed.assemble(); got != want {
+		t.Errorf("the connection string is %s", got)
 	}
 }
 

@@ -218,9 +218,9 @@ func TestInvalidMessageFailsNoOtherOnSNS(t *testing.T) {
 }
 
 func TestEndpointsOfSNSAndSTSFromEnvironment(t *testing.T) {
-	t.Setenv("AWS_ENDPOINT_URL_SQS", "http://sqs.invalid")
-	t.Setenv("AWS_ENDPOINT_URL_SNS", "http://sns.invalid")
-	t.Setenv("AWS_ENDPOINT_URL_STS", "http://sts.invalid")
+	t.Setenv("AWS_ENDPOINT_URL_SQS", "http://127.0.0.1")
+	t.Setenv("AWS_ENDPOINT_URL_SNS", "http://127.0.0.2")
+	t.Setenv("AWS_ENDPOINT_URL_STS", "http://127.0.0.3")
 	inCloud(t, func(t *testing.T, s cloud) {
 		hosts := map[string]bool{}
 		record := hooked{next: s.Transport(), hook: func(r *http.Request, goOn func(*http.Request) (*http.Response, error)) (*http.Response, error) {
@@ -228,7 +228,7 @@ func TestEndpointsOfSNSAndSTSFromEnvironment(t *testing.T) {
 			return goOn(r)
 		}}
 		c := dialTo(t, "sqs://key:secret@/?region=us-east-1&fanout=sns", WithTransport(func(http.RoundTripper) http.RoundTripper { return record }))
-		if at.Ensure(t, c, orders()); fmt.Sprint(hosts) != "map[sns.invalid:true sqs.invalid:true sts.invalid:true]" {
+		if at.Ensure(t, c, orders()); fmt.Sprint(hosts) != "map[127.0.0.1:true 127.0.0.2:true 127.0.0.3:true]" {
 			t.Errorf("requests went to %v", hosts)
 		}
 	})

@@ -85,7 +85,8 @@ func TestURL(t *testing.T) {
 			t.Errorf("%s: %v, want %q", raw, err, part)
 		}
 	}
-	for _, raw := range []string{"sqs://s3cret%zz@a", "sqs://a?fifo=false&high-throughput=true", "sqs://sqs.example?ca=" + file} {
+	host := strings.TrimPrefix(endpoint, "sqs://")
+	for _, raw := range []string{"sqs://s3cret%zz@" + host, "sqs://k:x@" + host + "?fifo=false&high-throughput=true", "sqs://k:x@" + host + "?tls=true&ca=" + file} {
 		if _, err := Dial(t.Context(), raw); !errors.Is(err, broker.ErrInvalid) || strings.Contains(err.Error(), "s3cret") {
 			t.Errorf("%s: %v", raw, err)
 		}
@@ -126,6 +127,7 @@ func TestCredentialChain(t *testing.T) {
 	t.Setenv("AWS_CONFIG_FILE", config)
 	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
 	host := strings.TrimPrefix(endpoint, "sqs://")
+	t.Setenv("AWS_ENDPOINT_URL", "http://"+host) // for the URLs without a host, and for STS
 	signedBy := func(raw string) string {
 		t.Helper()
 		w := newTap()

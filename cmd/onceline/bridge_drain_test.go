@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/testnet"
 	"github.com/onceline/onceline/localstack"
 )
 
@@ -78,7 +79,7 @@ func TestDrainFindsLeftoversOnEveryBroker(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { _ = stack.Close(context.Background()) })
-			s := shell{t, stack.URL(name)}
+			s := shell{t, testnet.WithKey(stack.URL(name))}
 			const drain = "bridge --from URL --to URL --topic copies --copies --drain --wait 200ms --every 0 --from-topic "
 			const strict = drain + "orders --group billing --require-empty billing --dead-letter dead"
 			s.run(0, "", "sub --url URL --topic copies --group audit --ensure --wait 1ms")

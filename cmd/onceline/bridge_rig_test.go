@@ -18,6 +18,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/cmd/onceline/internal/database"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/internal/testnet"
 	"github.com/onceline/onceline/localstack"
 	"github.com/onceline/onceline/localstack/servers"
 )
@@ -138,7 +139,7 @@ func (c *crossing) start(t testing.TB, n, keys int) {
 		}
 	})
 	open := func(name, query string, e broker.Entity) broker.Conn {
-		c, err := broker.Open(t.Context(), stack.URL(name)+query)
+		c, err := broker.Open(t.Context(), testnet.WithKey(stack.URL(name))+query)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -150,7 +151,7 @@ func (c *crossing) start(t testing.TB, n, keys int) {
 	}
 	c.source0 = stack.Emulator(c.from)
 	c.fromConn = open(c.from, c.fromQuery, c.source)
-	c.args = append(c.args, "--from", stack.URL(c.from)+c.fromQuery, "--subscription", c.source.Subscription, "--from-topic", c.source.Topic, "--topic", "orders",
+	c.args = append(c.args, "--from", testnet.WithKey(stack.URL(c.from))+c.fromQuery, "--subscription", c.source.Subscription, "--from-topic", c.source.Topic, "--topic", "orders",
 		"--every", "0", "--publish-timeout", "2s")
 	if c.in, err = c.fromConn.OpenPublisher(t.Context(), c.source.Topic); err != nil {
 		t.Fatal(err)
@@ -158,7 +159,7 @@ func (c *crossing) start(t testing.TB, n, keys int) {
 	if c.to != "" {
 		c.source1 = stack.Emulator(c.to)
 		c.toConn = open(c.to, c.toQuery, c.far)
-		c.args = append(c.args, "--to", stack.URL(c.to)+c.toQuery)
+		c.args = append(c.args, "--to", testnet.WithKey(stack.URL(c.to))+c.toQuery)
 		if c.far.Topic != "orders" {
 			c.args = append(c.args, "--topic", c.far.Topic)
 		}

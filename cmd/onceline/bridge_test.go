@@ -193,7 +193,7 @@ func TestBridgeRejectsWrongCommandLines(t *testing.T) {
 		{"--patience=-1s", report.ExitUsage, "above zero"},
 		{"--to=ftp://u:secret@h", report.ExitUsage, "no adapter"},
 		{"--to=nats://u:secret@" + dead, report.ExitUnknown, "--to"},
-		{"--inbox=mysql://u:secret@h/d", report.ExitUnknown, "not found"},
+		{"--inbox=mysql://u:secret@" + dead + "/d", report.ExitUnknown, "not found"},
 		{"", report.ExitUnknown, "not found"},
 	} {
 		flags := map[string]string{}

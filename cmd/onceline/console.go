@@ -139,6 +139,9 @@ func (f *consoleFlags) check(token string) error {
 	return nil
 }
 
+// needsToken reports whether other machines may reach a console that listens on ip.
+func (f *consoleFlags) needsToken(ip net.IP) bool { return !ip.IsLoopback() || len(f.hosts) > 0 }
+
 func (f *consoleFlags) run(ctx context.Context, stdout, stderr io.Writer) error {
 	log := cli.NewWriter(stderr)
 	o := console.Options{AllowChanges: f.allowChanges, Token: os.Getenv(consoleTokenVariable), URLs: []string{f.url, f.database},
@@ -167,7 +170,7 @@ func (f *consoleFlags) run(ctx context.Context, stdout, stderr io.Writer) error 
 	}
 	defer l.Close()
 	bound := *l.Addr().(*net.TCPAddr)
-	generated := o.Token == "" && (!bound.IP.IsLoopback() || len(f.hosts) > 0)
+	generated := o.Token == "" && f.needsToken(bound.IP)
 	if generated {
 		o.Token = rand.Text()
 	}

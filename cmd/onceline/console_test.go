@@ -195,15 +195,18 @@ func TestReadOnlyConsoleScansRabbitMQOnlyWithConsent(t *testing.T) {
 
 func TestConsoleNeedsATokenBeyondLoopback(t *testing.T) {
 	t.Parallel()
-	for _, flag := range []string{"--listen=0.0.0.0:0", "--allow-host=ops.test"} {
-		c, stdout, _ := startConsole(t, "--url", "mem://console", flag)
-		if status, _ := c.request("", nil); status != http.StatusUnauthorized {
-			t.Errorf("%s: status %d without the token", flag, status)
+	for ip, want := range map[string]bool{"127.0.0.1": false, "::1": false, "0.0.0.0": true, "::": true, "192.0.2.1": true} {
+		if got := new(consoleFlags).needsToken(net.ParseIP(ip)); got != want {
+			t.Errorf("on %s, a token is needed: %v", ip, got)
 		}
-		stdout.waitFor(t, "token: ")
-		c.token = strings.Fields(stdout.String())[3]
-		c.await("", "Topics and groups")
 	}
+	c, stdout, _ := startConsole(t, "--url", "mem://console", "--allow-host=ops.test")
+	if status, _ := c.request("", nil); status != http.StatusUnauthorized {
+		t.Errorf("status %d without the token", status)
+	}
+	stdout.waitFor(t, "token: ")
+	c.token = strings.Fields(stdout.String())[3]
+	c.await("", "Topics and groups")
 }
 
 func TestUpConsoleUsesTheConfiguredAccountAndSharesFaults(t *testing.T) {

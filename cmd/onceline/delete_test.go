@@ -9,6 +9,7 @@ import (
 
 	"github.com/onceline/onceline/adapters/memory"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/testnet"
 	"github.com/onceline/onceline/localstack"
 )
 
@@ -33,7 +34,7 @@ func TestDeleteOfAGroupKeepsTheRest(t *testing.T) {
 				stack, err := localstack.Start(ctx, name)
 				ok("start", err)
 				defer func() { _ = stack.Close(context.Background()) }()
-				url = stack.URL(name)
+				url = testnet.WithKey(stack.URL(name))
 			}
 			if strings.Contains(url, "?") && query != "" {
 				url += "&" + query

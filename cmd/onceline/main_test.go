@@ -58,7 +58,7 @@ func TestWrongCommandLinesNameTheMistake(t *testing.T) {
 		{[]string{"verify", "--target", "nats://127.0.0.1:9?colour=red"}, report.ExitUsage, "colour"},
 		{[]string{"verify", "--target", "pubsub://127.0.0.1:9"}, report.ExitUsage, "PROJECT"},
 		{[]string{"verify", "--target", "kafka://127.0.0.1:99999"}, report.ExitUsage, "65535"},
-		{[]string{"verify", "--target", "nats://x", "--broker", "nats"}, report.ExitUsage, "one of the two"},
+		{[]string{"verify", "--target", "nats://127.0.0.1:9", "--broker", "nats"}, report.ExitUsage, "one of the two"},
 		{[]string{"verify", "--broker", "kafka-group-local"}, report.ExitUsage, "--broker kafka-group-local needs --local"},
 		{[]string{"verify", "--broker", "nats-compose"}, report.ExitUsage, "--broker nats-compose needs --compose"},
 		{[]string{"verify", "--servers", "1", "--broker", "memory"}, report.ExitUsage, "give both"},

@@ -11,6 +11,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/conformance/report"
 	"github.com/onceline/onceline/internal/bubbletest"
+	"github.com/onceline/onceline/internal/testnet"
 	"github.com/onceline/onceline/localstack"
 )
 
@@ -53,7 +54,7 @@ func TestSameCommandsOnEveryBroker(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { _ = stack.Close(context.Background()) })
-			s := shell{t, stack.URL(name)}
+			s := shell{t, testnet.WithKey(stack.URL(name))}
 			// The only waits that end by time are those on a topic that is still empty.
 			const billing, one = "sub --url URL --topic shop.orders --group billing --dead-letter shop.orders.dead", " --count 1 --wait 1m"
 			s.run(0, "", "pub --url URL --topic shop.orders --ensure --fan-out")

@@ -11,6 +11,7 @@ import (
 	"github.com/onceline/onceline/adapters/memory"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/testnet"
 	"github.com/onceline/onceline/localstack"
 )
 
@@ -54,7 +55,7 @@ func TestFollowReportsAnOutageAndKeepsWaiting(t *testing.T) {
 			}
 			stop := sync.OnceFunc(func() { _ = stack.Close(context.Background()) })
 			defer stop()
-			url := stack.Emulators()[0].URL()
+			url := testnet.WithKey(stack.Emulators()[0].URL())
 			sub := []string{"sub", "--url", url, "--topic", "orders", "--subscription", "orders", "--ensure", "--settle", "none"}
 			for _, args := range [][]string{append(sub, "--wait", "1ms"), {"pub", "--url", url, "--topic", "orders", "one"}} {
 				if _, stderr, code := onceline(t.Context(), args...); code != 0 {
@@ -76,10 +77,14 @@ func TestFollowReportsAnOutageAndKeepsWaiting(t *testing.T) {
 
 func TestSpilledPasswordsAreNotShown(t *testing.T) {
 	t.Parallel()
+	// A parser may take any part of these URLs for the host, so each part is a loopback address.
+	const secret = "127.0.0.77"
+	onLoopback := strings.NewReplacer("SECRET", secret, "u:", "localhost:", "@h", "@localhost", "h;", "localhost;")
 	for _, scheme := range []string{"kafka", "nats", "pubsub", "rabbitmq", "servicebus", "sqs"} {
 		for _, rest := range []string{"u:12?SECRET@h", "u:12?SECRET=x@h", "u:p@SECRET?a=b@h", "SECRET/x@h", "u:12/SECRET@h", "SECRET#x@h", "h;password=SECRET", "u:SECRET:1"} {
+			rest = onLoopback.Replace(rest)
 			stdout, stderr, code := onceline(t.Context(), "verify", "--target", scheme+"://"+rest)
-			if code != report.ExitUsage || strings.Contains(stdout+stderr, "SECRET") || !strings.Contains(stderr, "percent-encode") {
+			if code != report.ExitUsage || strings.Contains(stdout+stderr, secret) || !strings.Contains(stderr, "percent-encode") {
 				t.Errorf("%s://%s: exit %d: %s", scheme, rest, code, stderr)
 			}
 		}

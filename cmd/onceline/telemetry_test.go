@@ -12,6 +12,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/otel"
+	"github.com/onceline/onceline/internal/testnet"
 	"github.com/onceline/onceline/localstack"
 )
 
@@ -44,7 +45,7 @@ func TestTraceContextReachesTheHandlerOnEveryBroker(t *testing.T) {
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			t.Parallel()
-			contextTravels(t, stack.URL(x.broker)+x.query, x.topic, x.subscription)
+			contextTravels(t, testnet.WithKey(stack.URL(x.broker))+x.query, x.topic, x.subscription)
 		})
 	}
 }

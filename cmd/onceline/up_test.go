@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/testnet"
 	"github.com/onceline/onceline/localstack"
 	"github.com/onceline/onceline/localstack/configfile"
 )
@@ -93,9 +94,7 @@ func TestUpPrintsAWorkingURLForEveryBroker(t *testing.T) {
 			if len(b.Env) == 0 || !strings.Contains(u.out.String(), b.URL) || !strings.Contains(u.out.String(), b.Env[0].Name+"=") {
 				t.Errorf("%+v isn't told:\n%s", b, u.out.String())
 			}
-			if b.Broker == localstack.ServiceBusName {
-				b.URL = consoleURL(b.URL, "127.0.0.1", configfile.Login{}) // adds a key
-			}
+			b.URL = testnet.WithKey(b.URL)
 			s := subscriptions[b.Broker]
 			sub := []string{"sub", "--url", b.URL, "--topic", s[0], "--subscription", s[1], "--ensure"}
 			if _, stderr, code := onceline(t.Context(), append(sub, "--wait", "10ms")...); code != 0 {
@@ -229,10 +228,26 @@ func TestUpAppliesTheConfigFile(t *testing.T) {
 
 func TestUpBeyondLoopbackNeedsAToken(t *testing.T) {
 	t.Parallel()
-	u := startUp(t, "sqs", "--free-ports", "--host", "0.0.0.0")
-	defer u.stop()
-	if !strings.HasPrefix(u.Control, "http://127.0.0.1:") || u.Token == "" {
-		t.Fatalf("%+v", u.readiness)
+	stack, err := localstack.Start(t.Context(), localstack.SQSName)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stack.Close(context.Background())
+	ctx, interrupt := context.WithCancel(t.Context())
+	listener, stdout, ended := testnet.Exposed(t), newWatched(), make(chan error)
+	go func() {
+		ended <- (&upFlags{json: true}).serve(ctx, stack, new(configfile.Config), listener, time.Now(), stdout, io.Discard)
+	}()
+	defer func() {
+		interrupt()
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	}()
+	stdout.waitFor(t, "\n}\n")
+	var u readiness
+	if err := json.Unmarshal([]byte(stdout.String()), &u); err != nil || !strings.HasPrefix(u.Control, "http://127.0.0.1:") || u.Token == "" {
+		t.Fatalf("%+v, %v", u, err)
 	}
 	for token, want := range map[string]int{"wrong": report.ExitUsage, u.Token: 0} {
 		if _, stderr, code := onceline(t.Context(), "fault", "list", "--control", u.Control, "--token", token); code != want {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/onceline/onceline/adapters/memory"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/testnet"
 	"github.com/onceline/onceline/localstack"
 	"github.com/onceline/onceline/localstack/servers"
 )
@@ -171,7 +172,7 @@ func TestEveryBroker(t *testing.T) {
 					t.Fatal(err)
 				}
 				t.Cleanup(func() { stack.Close(context.Background()) })
-				url = stack.URL(name)
+				url = testnet.WithKey(stack.URL(name))
 			}
 			s := start(t, config{dir: t.TempDir(), broker: url})
 			s.place("a", 100, http.StatusOK)

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onceline/onceline/internal/testnet"
 	"github.com/onceline/onceline/localstack"
 )
 
@@ -58,7 +59,7 @@ func TestGuideWhenSomethingIsStuck(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { stack.Close(context.Background()) })
-			r := guideReader{T: t, name: name, bin: bin, config: config{dir: t.TempDir(), broker: stack.URL(name), backlogInterval: time.Second}}
+			r := guideReader{T: t, name: name, bin: bin, config: config{dir: t.TempDir(), broker: testnet.WithKey(stack.URL(name)), backlogInterval: time.Second}}
 			for _, step := range steps {
 				r.follow(step)
 			}

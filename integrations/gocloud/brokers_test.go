@@ -33,7 +33,7 @@ func onBrokers(t *testing.T, test func(t *testing.T, conn broker.Conn)) {
 			stack, err := localstack.Start(t.Context(), name)
 			must(t, err)
 			t.Cleanup(func() { must(t, stack.Close(context.Background())) })
-			url := stack.URL(name)
+			url := strings.Replace(stack.URL(name), "servicebus://", "servicebus://test:key@", 1)
 			if name == localstack.SQSName { // a topic needs SNS to have several groups
 				url = strings.Replace(url, "?", "?fanout=sns&", 1)
 			}

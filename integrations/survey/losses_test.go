@@ -17,6 +17,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/onceline/onceline/conformance/library"
+	"github.com/onceline/onceline/internal/testnet"
 	"github.com/onceline/onceline/localstack"
 )
 
@@ -62,7 +63,7 @@ func start(t *testing.T, s subject) setting {
 	must(t, err)
 	t.Cleanup(func() { must(t, stack.Close(context.Background())) })
 	e := stack.Emulator(s.broker)
-	return setting{library.Endpoint{Address: e.Address(), URL: e.URL(), Topic: "orders", Group: "billing", Subscription: "billing"}, e, s}
+	return setting{library.Endpoint{Address: e.Address(), URL: testnet.WithKey(e.URL()), Topic: "orders", Group: "billing", Subscription: "billing"}, e, s}
 }
 
 func (s setting) open(t *testing.T) library.Client {

@@ -3,6 +3,7 @@ package testnet
 
 import (
 	"net"
+	"strings"
 	"testing"
 )
 
@@ -24,4 +25,31 @@ func Refusing(t testing.TB) string {
 	}
 	t.Cleanup(func() { conn.Close() })
 	return conn.LocalAddr().String()
+}
+
+// Exposed returns a listener that reports the unspecified address, as if it accepted
+// connections from other machines. It listens only on loopback.
+func Exposed(t testing.TB) net.Listener {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { listener.Close() })
+	return exposed{listener}
+}
+
+type exposed struct{ net.Listener }
+
+func (l exposed) Addr() net.Addr {
+	return &net.TCPAddr{IP: net.IPv4zero, Port: l.Listener.Addr().(*net.TCPAddr).Port}
+}
+
+// WithKey adds a dummy key to a Service Bus URL that has none, and returns any other URL
+// unchanged. A URL with a key can never make Azure's SDK search for the machine's credentials.
+func WithKey(url string) string {
+	if rest, ok := strings.CutPrefix(url, "servicebus://"); ok && !strings.Contains(rest, "@") {
+		return "servicebus://RootManageSharedAccessKey:none@" + rest
+	}
+	return url
 }

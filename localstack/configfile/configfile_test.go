@@ -15,6 +15,7 @@ import (
 
 	_ "github.com/onceline/onceline/adapters/servicebus"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/testnet"
 	"github.com/onceline/onceline/localstack"
 	"github.com/onceline/onceline/localstack/pubsub"
 	"github.com/onceline/onceline/localstack/rabbitmq"
@@ -83,7 +84,7 @@ func TestReferenceShowsTheExample(t *testing.T) {
 
 func TestMicrosoftConfig(t *testing.T) {
 	e := must(start(t, must(Load("testdata/Config.json", "../compose/servicebus/Config.json")), "servicebus")).Emulator("servicebus")
-	conn := must(broker.Open(t.Context(), e.URL()))
+	conn := must(broker.Open(t.Context(), testnet.WithKey(e.URL())))
 	defer conn.Close(t.Context())
 	must(must(conn.OpenPublisher(t.Context(), "inbox")).Publish(t.Context(), broker.Message{ID: "1", Headers: broker.Headers{{Key: "region", Value: "eu"}}}))
 	want := "inbox=0 onceline=0 onceline-sessions=0 prices=0 prices/Subscriptions/all=1 prices/Subscriptions/eu=1 prices/Subscriptions/us=0"

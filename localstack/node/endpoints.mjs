@@ -6,6 +6,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 const path = process.env.ONCELINE_READY;
 if (!path) throw new Error("ONCELINE_READY does not name the ready file of 'onceline up'");
 
+// Keep the SDKs from querying a cloud's metadata server.
+Object.assign(process.env, { METADATA_SERVER_DETECTION: "none", AWS_EC2_METADATA_DISABLED: "true" });
+
 const brokers = JSON.parse(readFileSync(path, "utf8")).brokers;
 
 // endpoint is what the file says of one broker.

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -15,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/onceline/onceline/internal/testnet"
 	"github.com/onceline/onceline/localstack/internal/proxy"
 )
 
@@ -157,15 +159,16 @@ func TestPushHosts(t *testing.T) {
 
 func TestNoPushWhenListeningBeyondLoopback(t *testing.T) {
 	url, _ := endpoint(t)
-	for host, want := range map[string]codes.Code{"127.0.0.1": codes.OK, "0.0.0.0": codes.PermissionDenied} {
-		l, err := proxy.Place{Host: host}.Listen(0) // as onceline up --host does
-		if err != nil {
-			t.Fatal(err)
-		}
+	private, err := proxy.Place{Host: "127.0.0.1"}.Listen(0) // as onceline up --host does
+	if err != nil {
+		t.Fatal(err)
+	}
+	for l, want := range map[net.Listener]codes.Code{private: codes.OK, testnet.Exposed(t): codes.PermissionDenied} {
+		host, port, _ := net.SplitHostPort(l.Addr().String())
 		s := New()
 		go s.Serve(l)
 		defer s.Close(context.Background())
-		r := dial(t, l.Addr().String())
+		r := dial(t, "127.0.0.1:"+port)
 		topic, sub := r.subscription(&pb.Subscription{})
 		config := &pb.PushConfig{PushEndpoint: url}
 		_, created := r.subs.CreateSubscription(t.Context(), &pb.Subscription{Name: sub + "-push", Topic: topic, PushConfig: config})

@@ -33,6 +33,7 @@ import (
 	"github.com/onceline/onceline/adapters/sqs"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/internal/sleep"
+	"github.com/onceline/onceline/internal/testnet"
 	"github.com/onceline/onceline/localstack"
 	"github.com/onceline/onceline/localstack/fault"
 	"github.com/onceline/onceline/localstack/memnet"
@@ -130,7 +131,7 @@ func (r *rig) connect(dial func(context.Context, string, string) (net.Conn, erro
 		r.Cleanup(func() { at.Close(r, c) })
 		return c
 	}
-	ctx, address, url := r.Context(), r.emulator.Address(), r.emulator.URL()
+	ctx, address, url := r.Context(), r.emulator.Address(), testnet.WithKey(r.emulator.URL())
 	if _, port, _ := net.SplitHostPort(address); r.query != "" {
 		separator := "?"
 		if strings.Contains(url, "?") {

@@ -41,7 +41,7 @@ func sqsCloud(t *testing.T, query string) modelCloud {
 	m, err := localstack.StartSQS(t.Context(), sqs.RequireAccessKey(cloudKey), sqs.EnforceQueuePolicies(), sqs.Quotas(), documentedPolicy(t, query))
 	closing(t, m, err)
 	g := newGate(t)
-	at := fmt.Sprintf("sqs://%s/?region=eu-central-1&ca=%s%s", g.pass(t, m.Address()), url.QueryEscape(g.ca), query)
+	at := fmt.Sprintf("sqs://%s/?region=eu-central-1&tls=true&ca=%s%s", g.pass(t, m.Address()), url.QueryEscape(g.ca), query)
 	env := func(key string) []string {
 		return []string{"AWS_ACCESS_KEY_ID=" + key, "AWS_SECRET_ACCESS_KEY=" + cloudSecret}
 	}
@@ -68,7 +68,7 @@ func serviceBusCloud(t *testing.T, query string) modelCloud {
 	g := newGate(t)
 	host := g.pass(t, m.Address())
 	at := func(key string) string {
-		return fmt.Sprintf("servicebus://verify:%s@%s/?ca=%s&admin=%s%s", url.QueryEscape(key), host, url.QueryEscape(g.ca), host, query)
+		return fmt.Sprintf("servicebus://verify:%s@%s/?tls=true&ca=%s&admin=%s%s", url.QueryEscape(key), host, url.QueryEscape(g.ca), host, query)
 	}
 	return modelCloud{model: m, url: at(cloudSecret), wrong: modelAccess{at("b3RoZXI="), nil, "401"},
 		admin: fmt.Sprintf("servicebus://verify:%s@%s/?admin=%s", url.QueryEscape(cloudSecret), m.Address(), m.Address()), api: "DELETE", code: 401}

@@ -31,13 +31,6 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// everywhere is an address that leads to this machine and isn't its loopback, so
-// that adapters treat it like any other host: with TLS, and with credentials.
-var everywhere = net.IPv4zero
-
-// loopback is an address of this machine alone.
-var loopback = net.IPv4(127, 0, 0, 1)
-
 // gate is the way into a model for clients of a cloud: TLS with a certificate of a
 // CA that nobody knows.
 type gate struct {
@@ -52,7 +45,7 @@ func newGate(t *testing.T) *gate {
 		t.Fatal(err)
 	}
 	c := &x509.Certificate{SerialNumber: big.NewInt(1), NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		IPAddresses: []net.IP{everywhere, loopback}, IsCA: true, BasicConstraintsValid: true}
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1), net.IPv4zero}, IsCA: true, BasicConstraintsValid: true}
 	der, err := x509.CreateCertificate(rand.Reader, c, c, &key.PublicKey, key)
 	if err != nil {
 		t.Fatal(err)
@@ -66,9 +59,9 @@ func newGate(t *testing.T) *gate {
 }
 
 // listen takes connections, until the test ends.
-func (g *gate) listen(t *testing.T, ip net.IP) (net.Listener, string) {
+func (g *gate) listen(t *testing.T) (net.Listener, string) {
 	t.Helper()
-	ln, err := net.Listen("tcp4", net.JoinHostPort(ip.String(), "0"))
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,12 +69,10 @@ func (g *gate) listen(t *testing.T, ip net.IP) (net.Listener, string) {
 }
 
 // pass takes TLS off connections and passes what comes on to address. It returns
-// where it listens, which is everywhere.
-func (g *gate) pass(t *testing.T, address string) string { return g.passAt(t, everywhere, address) }
-
-func (g *gate) passAt(t *testing.T, ip net.IP, address string) string {
+// where it listens.
+func (g *gate) pass(t *testing.T, address string) string {
 	t.Helper()
-	ln, at := g.listen(t, ip)
+	ln, at := g.listen(t)
 	var all sync.WaitGroup
 	ctx, cancel := context.WithCancel(context.Background())
 	all.Go(func() {
@@ -187,7 +178,7 @@ func (g *gate) passGRPC(t *testing.T, address string, a account) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ln, at := g.listen(t, everywhere)
+	ln, at := g.listen(t)
 	s := grpc.NewServer(grpc.Creds(credentials.NewTLS(g.config)), grpc.ForceServerCodec(bytesCodec{}), grpc.WaitForHandlers(true), grpc.MaxRecvMsgSize(maxRelayed),
 		grpc.UnknownServiceHandler(func(_ any, client grpc.ServerStream) error {
 			md, _ := metadata.FromIncomingContext(client.Context())
@@ -214,5 +205,7 @@ func (g *gate) passGRPC(t *testing.T, address string, a account) string {
 			t.Error(err)
 		}
 	})
-	return at
+	// The adapter sends no credentials to a host that is spelled as loopback. A client that
+	// dials the unspecified address connects to 127.0.0.1 too.
+	return strings.Replace(at, "127.0.0.1", "0.0.0.0", 1)
 }

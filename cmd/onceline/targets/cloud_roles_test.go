@@ -12,6 +12,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/conformance"
+	"github.com/onceline/onceline/internal/testnet"
 	"github.com/onceline/onceline/localstack"
 	"github.com/onceline/onceline/localstack/pubsub"
 	"github.com/onceline/onceline/localstack/servicebus"
@@ -76,7 +77,7 @@ func (r roleRun) check(t *testing.T) {
 	ctx := t.Context()
 	m, err := r.start(ctx)
 	closing(t, m, err)
-	c, err := broker.Open(ctx, m.URL())
+	c, err := broker.Open(ctx, testnet.WithKey(m.URL()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +88,7 @@ func (r roleRun) check(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	run := &cloudRun{raw: m.URL(), prefix: "onceline-"}
+	run := &cloudRun{raw: testnet.WithKey(m.URL()), prefix: "onceline-"}
 	if _, _, err := run.sweepAll(ctx, nil); err != nil {
 		t.Error("the cleanup failed:", err)
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/conformance"
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/testnet"
 	"github.com/onceline/onceline/localstack"
 )
 
@@ -62,8 +63,8 @@ func asClient(t *testing.T, task cloudTask, env []string) cloudResult {
 			}
 		}
 		return false
-	}), cloudRole+"="+string(spec), "ONCELINE_TEST_CLOUD_RESULT="+file, "AWS_EC2_METADATA_DISABLED=true", "HOME="+t.TempDir(),
-		"SSL_CERT_DIR="+t.TempDir(), "SSL_CERT_FILE="+os.DevNull)
+	}), cloudRole+"="+string(spec), "ONCELINE_TEST_CLOUD_RESULT="+file, "HOME="+t.TempDir(),
+		"AWS_EC2_METADATA_DISABLED=true", "GCE_METADATA_HOST="+testnet.Refusing(t), "SSL_CERT_DIR="+t.TempDir(), "SSL_CERT_FILE="+os.DevNull)
 	cmd.Env = append(cmd.Env, env...)
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out

@@ -244,7 +244,7 @@ func TestTLSHalfOpen(t *testing.T) {
 	m, err := localstack.StartSQS(t.Context())
 	closing(t, m, err)
 	g := newGate(t)
-	target, err := ByURL(fmt.Sprintf("sqs://%s/?anonymous=true&region=eu-central-1&tls=true&ca=%s", g.passAt(t, loopback, m.Address()), url.QueryEscape(g.ca)))
+	target, err := ByURL(fmt.Sprintf("sqs://%s/?anonymous=true&region=eu-central-1&tls=true&ca=%s", g.pass(t, m.Address()), url.QueryEscape(g.ca)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -323,7 +323,7 @@ func rabbitOverTLS(t *testing.T) conformance.Target {
 	m, err := localstack.StartRabbitMQ(t.Context())
 	closing(t, m, err)
 	g := newGate(t)
-	target, err := ByURL(fmt.Sprintf("rabbitmq+tls://guest:guest@%s/?ca=%s", g.passAt(t, loopback, m.Address()), url.QueryEscape(g.ca)))
+	target, err := ByURL(fmt.Sprintf("rabbitmq+tls://guest:guest@%s/?ca=%s", g.pass(t, m.Address()), url.QueryEscape(g.ca)))
 	if err != nil {
 		t.Fatal(err)
 	}
