@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onceline/onceline/internal/testnet"
 	"github.com/onceline/onceline/localstack"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
@@ -97,7 +98,7 @@ func TestStartRefuses(t *testing.T) {
 }
 
 func TestStartAt(t *testing.T) {
-	port, other := freePort(t), freePort(t)
+	port, other := testnet.Port(t), testnet.Port(t)
 	s, err := localstack.StartAt(t.Context(), map[string][]int{"rabbitmq": {port, other}, "nats": {0}})
 	if err != nil {
 		t.Fatal(err)

@@ -2,7 +2,6 @@ package localstack_test
 
 import (
 	"context"
-	"net"
 	"strconv"
 	"strings"
 	"sync"
@@ -10,22 +9,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onceline/onceline/internal/testnet"
 	"github.com/onceline/onceline/localstack"
 )
 
-// freePort returns a port that was free a moment ago.
-func freePort(t *testing.T) int {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().(*net.TCPAddr).Port
-}
-
 func TestPortAndTrace(t *testing.T) {
-	np, kp := freePort(t), freePort(t)
+	np, kp := testnet.Port(t), testnet.Port(t)
 	n, err := localstack.StartNATS(t.Context(), localstack.NATSPort(np))
 	if err != nil {
 		t.Fatal(err)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"strconv"
 	"testing"
 	"time"
@@ -14,6 +13,7 @@ import (
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
+	"github.com/onceline/onceline/internal/testnet"
 	"github.com/onceline/onceline/localstack/fault"
 )
 
@@ -116,8 +116,8 @@ func TestPublishErrors(t *testing.T) {
 // by Dial's client nor by one with a reconnect buffer.
 func TestNothingIsBuffered(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	s, err := start(dir, 0)
+	dir, port := t.TempDir(), testnet.Port(t)
+	s, err := start(dir, port)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -140,7 +140,6 @@ func TestNothingIsBuffered(t *testing.T) {
 	rcv := at.OpenReceiver(t, buffered, e.Subscription)
 	at.Publish(t, pubs[0], at.Message("before"))
 	d := at.ReceiveOne(t, rcv)
-	address := s.Addr().String()
 	s.Shutdown()
 	s.WaitForShutdown()
 	disconnected(t, dialed)
@@ -167,20 +166,7 @@ func TestNothingIsBuffered(t *testing.T) {
 	if n, _ := nc.Buffered(); n > 0 {
 		t.Errorf("%d bytes wait to be sent later", n)
 	}
-	// A connection of another test may have got the port meanwhile.
-	at.Eventually(t, "the port", func() bool {
-		l, err := net.Listen("tcp", address)
-		return err == nil && l.Close() == nil
-	})
-	_, port, err := net.SplitHostPort(address)
-	if err != nil {
-		t.Fatal(err)
-	}
-	number, err := strconv.Atoi(port)
-	if err != nil {
-		t.Fatal(err)
-	}
-	again, err := start(dir, number)
+	again, err := start(dir, port)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"io"
-	"net"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -113,27 +112,15 @@ func TestUpPrintsAWorkingURLForEveryBroker(t *testing.T) {
 	}
 }
 
-// The test is not parallel, because it reuses the port of a closed listener. A child process
-// that another test forks would hold a copy of that socket until it calls exec.
 func TestUpUsesTheRequestedPortOrFails(t *testing.T) {
-	// Below the ephemeral range, so that nothing else gets the port once it is closed.
-	var l net.Listener
-	var err error
-	for port := 10000 + os.Getpid()%5000; l == nil && port < 16000; port++ {
-		l, err = net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port))
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	taken := l.Addr().(*net.TCPAddr).Port
-	// A port that must be had, and can't.
-	if stdout, stderr, code := onceline(t.Context(), "up", "sqs", "--port", "sqs="+strconv.Itoa(taken)); code != report.ExitUnknown || stdout != "" || !strings.Contains(stderr, "in use") {
-		t.Errorf("exit %d: %s%s", code, stdout, stderr)
-	}
-	l.Close()
-	u := startUp(t, "sqs", "--port", "sqs="+strconv.Itoa(taken), "--env")
-	if !strings.Contains(u.out.String(), "export AWS_ENDPOINT_URL_SQS=http://127.0.0.1:"+strconv.Itoa(taken)+"\n") {
+	t.Parallel()
+	port := strconv.Itoa(testnet.Port(t))
+	u := startUp(t, "sqs", "--free-ports", "--port", "sqs="+port, "--env")
+	if !strings.Contains(u.out.String(), "export AWS_ENDPOINT_URL_SQS=http://127.0.0.1:"+port+"\n") {
 		t.Error(u.out.String())
+	}
+	if stdout, stderr, code := onceline(t.Context(), "up", "sqs", "--free-ports", "--port", "sqs="+port); code != report.ExitUnknown || stdout != "" || !strings.Contains(stderr, "in use") {
+		t.Errorf("on a port in use: exit %d: %s%s", code, stdout, stderr)
 	}
 	u.stop()
 	for _, c := range []struct {

@@ -5,6 +5,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"time"
 )
 
 // Refusing returns a loopback address that refuses connections. The test holds the port
@@ -52,4 +53,40 @@ func WithKey(url string) string {
 		return "servicebus://RootManageSharedAccessKey:none@" + rest
 	}
 	return url
+}
+
+// Port reserves a loopback port for a server that needs its port in advance, or that restarts
+// on it. Until the test ends, the system gives the port to no listener or connection that
+// leaves the choice to it.
+func Port(t testing.TB) int {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	address := listener.Addr().(*net.TCPAddr)
+
+	// An accepted connection keeps the port in use, but allows a new listener on it.
+	client, err := net.Dial("tcp", address.String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { client.Close() })
+	accepted, err := listener.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { accepted.Close() })
+
+	// A child process that another test has forked holds a copy of the listener until it calls exec.
+	listener.Close()
+	for {
+		probe, err := net.Dial("tcp", address.String())
+		if err != nil {
+			return address.Port
+		}
+		probe.Close()
+		time.Sleep(time.Millisecond)
+	}
 }

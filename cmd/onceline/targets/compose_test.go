@@ -12,6 +12,7 @@ import (
 	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/conformance"
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/testnet"
 	"github.com/onceline/onceline/localstack"
 	"github.com/onceline/onceline/localstack/compose"
 )
@@ -139,14 +140,7 @@ func TestComposeURLEnablesNATSTransactions(t *testing.T) {
 // The report must also name the command that starts the service.
 func TestStoppedComposeServiceIsAbsentNotFailed(t *testing.T) {
 	t.Parallel()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	at := ln.Addr().String()
-	if err := ln.Close(); err != nil {
-		t.Fatal(err)
-	}
+	at := testnet.Refusing(t)
 	for _, e := range compose.Endpoints() {
 		if e.Name == "" {
 			continue
