@@ -31,7 +31,8 @@ const (
 )
 
 // Ensure creates the stream, the dead-letter stream and the consumer, in this order. It is
-// safe to retry after an error.
+// safe to retry after an error. It repeats a request that gets no response, as during an
+// election (NATS-F-44). The server accepts a repeated create with the same settings.
 func (c *conn) Ensure(ctx context.Context, e broker.Entity) error {
 	err := checkEntity(e)
 	stream, consumer := "", ""
@@ -235,7 +236,7 @@ const peersWait = 3 * time.Second
 
 func (c *conn) createStream(ctx context.Context, cfg jetstream.StreamConfig) (jetstream.Stream, error) {
 	for began := time.Now(); ; {
-		s, err := c.js.CreateStream(ctx, cfg)
+		s, err := retryLookup(ctx, func(ctx context.Context) (jetstream.Stream, error) { return c.js.CreateStream(ctx, cfg) })
 		if !hasCode(err, codeNoPeers) || time.Since(began) >= peersWait || !sleep.For(ctx, 100*time.Millisecond) {
 			return s, err
 		}
@@ -302,7 +303,7 @@ func (c *conn) ensureConsumer(ctx context.Context, e broker.Entity, s jetstream.
 		if !errors.Is(err, jetstream.ErrConsumerNotFound) {
 			return none, false, wrapError(ctx, err, "ensure %s", e.Subscription)
 		}
-		k, err := request(ctx, c, c.api+"CONSUMER.CREATE."+s.Name+"."+name, func(ctx context.Context) (jetstream.Consumer, error) {
+		k, err := queryAPI(ctx, c, "CONSUMER.CREATE."+s.Name+"."+name, func(ctx context.Context) (jetstream.Consumer, error) {
 			k, err := c.js.CreateConsumer(ctx, s.Name, cfg)
 			if want.MaxAckPending == 0 && hasCode(err, codeAckPendingExceeded) {
 				return c.js.CreateConsumer(ctx, s.Name, want) // the server chooses within its limit
@@ -439,7 +440,7 @@ func (c *conn) deleteConsumers(ctx context.Context, stream, name string, selecte
 			return nil
 		}
 		consumer := partitionConsumer(name, i)
-		_, err := request(ctx, c, c.api+"CONSUMER.DELETE."+stream+"."+consumer, func(ctx context.Context) (any, error) {
+		_, err := queryAPI(ctx, c, "CONSUMER.DELETE."+stream+"."+consumer, func(ctx context.Context) (any, error) {
 			return nil, c.js.DeleteConsumer(ctx, stream, consumer)
 		})
 		if err != nil && errors.Is(kindOf(err), broker.ErrNotFound) {
@@ -459,6 +460,6 @@ func (c *conn) deleteStream(ctx context.Context, topic string) error {
 		return err
 	}
 	name := s.Name
-	_, err = request(ctx, c, c.api+"STREAM.DELETE."+name, func(ctx context.Context) (any, error) { return nil, c.js.DeleteStream(ctx, name) })
+	_, err = queryAPI(ctx, c, "STREAM.DELETE."+name, func(ctx context.Context) (any, error) { return nil, c.js.DeleteStream(ctx, name) })
 	return err
 }

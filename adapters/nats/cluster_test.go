@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/url"
 	"slices"
 	"strings"
@@ -13,68 +12,52 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+	natsgo "github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/internal/sleep"
+	"github.com/onceline/onceline/internal/testnet"
 )
 
-// cluster starts three servers.
+// cluster starts three servers, and returns when they have a leader.
 func cluster(t *testing.T) []*server.Server {
 	t.Helper()
-	for try := 1; ; try++ {
-		servers := startCluster(t)
-		for begun := time.Now(); time.Since(begun) < at.Timeout/2; time.Sleep(5 * time.Millisecond) {
-			if slices.ContainsFunc(servers, (*server.Server).JetStreamIsLeader) {
-				return servers
-			}
-		}
-		for _, s := range servers {
-			s.Shutdown()
-		}
-		if try == 3 {
-			t.Fatal("no leader, three times")
-		}
-		t.Log("no leader: somebody else may have got a port of the routes")
-	}
-}
-
-// startCluster starts three servers that know each other by their ports, which were free
-// a moment before.
-func startCluster(t *testing.T) []*server.Server {
-	t.Helper()
+	ports := []int{testnet.Port(t), testnet.Port(t), testnet.Port(t)}
 	var routes []*url.URL
-	var free []net.Listener // until the servers take their ports, or two might have one
-	ports := make([]int, 3)
-	for i := range ports {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+	for _, port := range ports {
+		routes = append(routes, &url.URL{Scheme: "nats", Host: fmt.Sprint("127.0.0.1:", port)})
+	}
+	var servers []*server.Server
+	for i, port := range ports {
+		o := &server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, JetStream: true, StoreDir: t.TempDir(), NoLog: true, NoSigs: true,
+			ServerName: fmt.Sprintf("node%d", i), Routes: routes}
+		o.Cluster.Name, o.Cluster.Host, o.Cluster.Port = "cluster", "127.0.0.1", port
+		s, err := server.NewServer(o)
 		if err != nil {
 			t.Fatal(err)
 		}
-		ports[i] = l.Addr().(*net.TCPAddr).Port
-		routes = append(routes, &url.URL{Scheme: "nats", Host: l.Addr().String()})
-		free = append(free, l)
-	}
-	servers := make([]*server.Server, 3)
-	for i := range servers {
-		o := &server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, JetStream: true, StoreDir: t.TempDir(), NoLog: true, NoSigs: true,
-			ServerName: fmt.Sprintf("node%d", i), Routes: routes}
-		o.Cluster.Name, o.Cluster.Host, o.Cluster.Port = "cluster", "127.0.0.1", ports[i]
-		var err error
-		if servers[i], err = server.NewServer(o); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for _, l := range free {
-		if err := l.Close(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for _, s := range servers {
 		s.Start()
 		t.Cleanup(func() { s.Shutdown(); s.WaitForShutdown() })
+		servers = append(servers, s)
 	}
+	at.Eventually(t, "a leader", func() bool { return slices.ContainsFunc(servers, (*server.Server).JetStreamIsLeader) })
 	return servers
+}
+
+// untilAvailable repeats a call while it fails as it may during an election, and fails the test
+// on any other error.
+func untilAvailable(t *testing.T, call func(context.Context) error) {
+	t.Helper()
+	ctx := at.Context(t, 4*at.Timeout)
+	for err := call(ctx); err != nil; err = call(ctx) {
+		_, fromServer := errors.AsType[*jetstream.APIError](err)
+		transient := errors.Is(err, broker.ErrUnavailable) || errors.Is(err, natsgo.ErrNoResponders) || fromServer && kindOf(err) == broker.ErrUnavailable
+		if !transient || !sleep.For(ctx, 50*time.Millisecond) {
+			t.Fatal(err)
+		}
+	}
 }
 
 // The leader of a replicated stream goes while messages flow both ways: after
@@ -209,9 +192,7 @@ func TestConsumerThatIsBrieflyMissingInACluster(t *testing.T) {
 	at.Eventually(t, "the failed lookup", func() bool {
 		return len(ended) > 0 || strings.Contains(fmt.Sprint(heard.Of(broker.ErrUnavailable)), "consumer not found")
 	})
-	// A cluster can drop the create request, for example during an election. Ensure then waits
-	// until its deadline, or for 5 s if it has none. Only the latter leaves time for a retry.
-	at.Eventually(t, "the consumer", func() bool { return c.Ensure(t.Context(), e) == nil })
+	at.Eventually(t, "the consumer", func() bool { return c.Ensure(ctx, e) == nil })
 	at.Publish(t, at.OpenPublisher(t, c, e.Topic), at.Message("m"))
 	if err := <-ended; err != nil {
 		t.Error(err)

@@ -24,12 +24,13 @@ func apart(t *testing.T, opts ...Option) (broker.Conn, broker.Entity) {
 	opts = append(opts, Replicas(3))
 	c := dialTo(t, servers[0].ClientURL(), opts...)
 	e := entity(t)
-	at.Eventually(t, "the stream", func() bool { return c.Ensure(t.Context(), e) == nil })
+	untilAvailable(t, func(ctx context.Context) error { return c.Ensure(ctx, e) })
 	stream, consumer, _ := splitSubscription(e.Subscription)
-	k, err := consumerInfo(t.Context(), connOf(t, c), stream, consumer)
-	if err != nil {
-		t.Fatal(err)
-	}
+	var k *jetstream.ConsumerInfo
+	untilAvailable(t, func(ctx context.Context) (err error) {
+		k, err = consumerInfo(ctx, connOf(t, c), stream, consumer)
+		return err
+	})
 	for _, s := range servers {
 		if s.Name() != k.Cluster.Leader {
 			at.Eventually(t, "the stream to be known there", func() bool { return s.GlobalAccount().Interest(e.Topic) > 0 })

@@ -1,9 +1,10 @@
 package nats
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"os"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -27,8 +28,8 @@ type inspected struct {
 }
 
 func newInspected(t *testing.T, c broker.Conn, e broker.Entity) *inspected {
-	e.Topic, e.Lease = entity(t).Topic, longLease
-	at.Ensure(t, c, e)
+	e.Topic, e.Lease = entity(t).Topic, cmp.Or(e.Lease, longLease)
+	untilAvailable(t, func(ctx context.Context) error { return c.Ensure(ctx, e) })
 	return &inspected{t, c, e}
 }
 
@@ -63,9 +64,11 @@ func (s *inspected) publish(ms ...broker.Message) {
 
 func (s *inspected) js() jetstream.JetStream { return connOf(s, s.conn).js }
 
-func (s *inspected) info() *jetstream.ConsumerInfo {
-	info, err := consumerInfo(guard(s.T), connOf(s, s.conn), streamName(s.e.Topic), s.e.Group)
-	s.check(err)
+func (s *inspected) info() (info *jetstream.ConsumerInfo) {
+	untilAvailable(s.T, func(ctx context.Context) (err error) {
+		info, err = consumerInfo(ctx, connOf(s, s.conn), streamName(s.e.Topic), s.e.Group)
+		return err
+	})
 	return info
 }
 
@@ -90,10 +93,12 @@ func (s *inspected) delete(ids ...string) error {
 	return err
 }
 
-func (s *inspected) backlog() broker.Backlog {
+func (s *inspected) backlog() (b broker.Backlog) {
 	s.Helper()
-	b, err := broker.BacklogOf(guard(s.T), s.conn, s.e)
-	s.check(err)
+	untilAvailable(s.T, func(ctx context.Context) (err error) {
+		b, err = broker.BacklogOf(ctx, s.conn, s.e)
+		return err
+	})
 	return b
 }
 
@@ -106,19 +111,37 @@ func (s *inspected) awaitBacklog(waiting, inFlight int64) {
 	})
 }
 
-// receiveAndAck acks the next n messages one at a time, and returns their sorted IDs.
-func (s *inspected) receiveAndAck(n int) string {
-	r := at.Subscribe(s, s.conn, s.e)
+// settleNext settles the next n messages one at a time, and returns their sorted IDs. If an
+// election loses a delivery or a settle, the message is redelivered and counts once.
+func (s *inspected) settleNext(n int, action broker.Action) string {
+	var r broker.Receiver
+	untilAvailable(s.T, func(ctx context.Context) (err error) {
+		r, err = broker.Subscribe(ctx, s.conn, s.e)
+		return err
+	})
 	defer at.Close(s, r)
-	var ids []string
-	for range n {
-		d := at.ReceiveOne(s, r)
-		at.Ack(s, *d)
-		ids = append(ids, d.ID)
+	ids := map[string]bool{}
+	for len(ids) < n {
+		untilAvailable(s.T, func(ctx context.Context) error {
+			ds, err := r.Receive(ctx, 1)
+			if err != nil {
+				return err
+			}
+			// A settle without a response may have been applied, so it is repeated.
+			at.Eventually(s, "the outcome of the settle", func() bool {
+				state := at.SettleContext(at.Context(s, 5*time.Second), r, action, ds...)[0].State
+				if state == broker.Confirmed {
+					ids[ds[0].ID] = true
+				}
+				return state == broker.Confirmed || state == broker.LeaseLost
+			})
+			return nil
+		})
 	}
-	slices.Sort(ids)
-	return strings.Join(ids, " ")
+	return strings.Join(slices.Sorted(maps.Keys(ids)), " ")
 }
+
+func (s *inspected) receiveAndAck(n int) string { return s.settleNext(n, broker.Ack) }
 
 func TestInspectBacklogFollowsEachSettle(t *testing.T) {
 	for name, retention := range map[string]Option{"limits": LimitsRetention(), "workqueue": WorkQueue(), "interest": Interest()} {
@@ -309,55 +332,78 @@ func TestInspectForeignStream(t *testing.T) {
 	}
 }
 
-func testInspectPartitions(t *testing.T, c broker.Conn) {
-	s := newInspected(t, c, broker.Entity{Group: "billing", DeadLetter: entity(t).Topic, Ordered: true, Partitions: 3})
+// testInspectPartitions calls elect, with the name of the stream, before each kind of inspection.
+func testInspectPartitions(t *testing.T, c broker.Conn, elect func(stream string)) {
+	s := newInspected(t, c, broker.Entity{Group: "billing", DeadLetter: entity(t).Topic, Ordered: true, Partitions: 3, Lease: at.Timeout})
 	other := &inspected{t, c, broker.Entity{Topic: s.e.Topic, Group: "shipping"}}
-	at.Ensure(t, c, other.e)
+	untilAvailable(t, func(ctx context.Context) error { return c.Ensure(ctx, other.e) })
 	before := s.info().Config
 	s.publish(numbered(0, 3)...)
 	since := time.Now()
 	s.publish(numbered(3, 9)...)
+	elect(streamName(s.e.Topic))
 	s.awaitBacklog(9, 0)
 	s.receiveAndAck(9)
 	other.receiveAndAck(9)
 	for _, dryRun := range []bool{true, false} {
 		s.awaitBacklog(0, 0)
-		r, err := broker.Replay(guard(t), c, s.e, broker.ReplayOptions{Since: since, DryRun: dryRun})
-		if err != nil || r.Messages.Value != 6 || !r.HistoryStart.Before(since) || r.HistoryStart.IsZero() {
-			t.Fatalf("%+v: %v", r, err)
+		elect(streamName(s.e.Topic))
+		var r broker.ReplayResult
+		tries := 0
+		untilAvailable(t, func(ctx context.Context) (err error) {
+			tries++
+			r, err = broker.Replay(ctx, c, s.e, broker.ReplayOptions{Since: since, DryRun: dryRun})
+			return err
+		})
+		// A replay that failed may have reset some partitions, which the next one doesn't count.
+		if exact := dryRun || tries == 1; exact && r.Messages.Value != 6 || !r.HistoryStart.Before(since) || r.HistoryStart.IsZero() {
+			t.Fatalf("%+v", r)
 		}
 	}
+	s.awaitBacklog(6, 0)
 	other.awaitBacklog(0, 0)
 	if got := s.receiveAndAck(5); len(got) != 9 || strings.ContainsAny(got, "012") || !reflect.DeepEqual(s.info().Config, before) {
 		t.Errorf("received %s; the settings went from %+v to %+v", got, before, s.info().Config)
 	}
-	r := at.Subscribe(t, c, s.e)
-	at.WantStates(t, at.Settle(t, r, broker.DeadLetter, *at.ReceiveOne(t, r)), broker.Confirmed)
+	s.settleNext(1, broker.DeadLetter)
 	dead := &inspected{t, c, s.e.DeadLetters()}
-	if all, _, err := dead.list(); err != nil || len(all) != 1 || all[0].SourceTopic != s.e.Topic {
-		t.Errorf("listed %+v: %v", all, err)
-	}
-	dead.check(dead.delete())
-	dead.wantListed("")
+	dead.awaitBacklog(1, 0)
+	elect(streamName(dead.e.Topic))
+	untilAvailable(t, func(context.Context) error {
+		all, _, err := dead.list()
+		if err == nil && (len(all) != 1 || all[0].SourceTopic != s.e.Topic) {
+			t.Errorf("listed %+v", all)
+		}
+		return err
+	})
+	untilAvailable(t, func(context.Context) error { return dead.delete() })
+	dead.awaitBacklog(0, 0)
 
-	groups, err := broker.ListGroups(guard(t), c)
+	var groups []broker.Entity
+	untilAvailable(t, func(ctx context.Context) (err error) {
+		groups, err = broker.ListGroups(ctx, c)
+		return err
+	})
 	groups = slices.DeleteFunc(groups, func(e broker.Entity) bool { return e.Topic != s.e.Topic })
 	if !slices.Equal(groups, []broker.Entity{{Topic: s.e.Topic, Group: "billing", DeadLetter: s.e.DeadLetter}, other.e}) {
-		t.Errorf("the groups are %+v: %v", groups, err)
+		t.Errorf("the groups are %+v", groups)
 	}
 }
 
 func TestInspectPartitions(t *testing.T) {
 	t.Parallel()
-	testInspectPartitions(t, dialShared(t))
+	testInspectPartitions(t, dialShared(t), func(string) {})
 }
 
 func TestInspectPartitionsInACluster(t *testing.T) {
-	if os.Getenv("ONCELINE_LOCAL") != "1" {
-		t.Skip("runs a cluster that must keep its leaders: needs ONCELINE_LOCAL=1")
-	}
 	t.Parallel()
-	testInspectPartitions(t, dialTo(t, cluster(t)[0].ClientURL(), Replicas(3)))
+	servers := cluster(t)
+	testInspectPartitions(t, dialTo(t, servers[0].ClientURL(), Replicas(3)), func(stream string) {
+		at.Eventually(t, "the leader of "+stream+" to step down", func() bool {
+			i := slices.IndexFunc(servers, func(s *server.Server) bool { return s.JetStreamIsStreamLeader(server.DEFAULT_GLOBAL_ACCOUNT, stream) })
+			return i >= 0 && servers[i].JetStreamStepdownStream(server.DEFAULT_GLOBAL_ACCOUNT, stream) == nil
+		})
+	})
 }
 
 func TestInspectReplayKeepsAnOlderUnsettledMessage(t *testing.T) {

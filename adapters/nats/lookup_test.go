@@ -1,13 +1,18 @@
 package nats
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/internal/bubbletest"
+	"github.com/onceline/onceline/localstack/memnet"
 )
 
 // A question that nobody answers, as while a stream has no leader, is asked again.
@@ -50,4 +55,39 @@ func TestAskedNoLongerThanMayBe(t *testing.T) {
 			t.Errorf("%v after %d questions", err, asked)
 		}
 	})
+}
+
+// droppingConn loses the first request whose subject contains a text.
+type droppingConn struct {
+	net.Conn
+	text    string
+	dropped *atomic.Bool
+}
+
+func (c droppingConn) Write(p []byte) (int, error) {
+	if bytes.Contains(p, []byte(c.text)) && c.dropped.CompareAndSwap(false, true) {
+		return len(p), nil
+	}
+	return c.Conn.Write(p)
+}
+
+// A cluster without a leader drops requests (NATS-F-44).
+func TestEnsureAndDeleteRepeatADroppedRequest(t *testing.T) {
+	for _, api := range []string{"STREAM.CREATE", "CONSUMER.CREATE", "CONSUMER.DELETE", "STREAM.DELETE"} {
+		t.Run(api, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				network, dropped := new(memnet.Network), new(atomic.Bool)
+				c := dialTo(t, virtualServer(t, network).URL(), Dialer(func(ctx context.Context, kind, address string) (net.Conn, error) {
+					c, err := network.DialContext(ctx, kind, address)
+					return droppingConn{c, api, dropped}, err
+				}))
+				ctx, e, began := at.Context(t, time.Minute), entity(t), time.Now()
+				if err := errors.Join(c.Ensure(ctx, e), c.Delete(ctx, e)); err != nil || !dropped.Load() || time.Since(began) >= 2*lookupRetry {
+					t.Fatalf("after %s: %v; a request was dropped: %v", time.Since(began), err, dropped.Load())
+				}
+				_, err := c.OpenPublisher(ctx, e.Topic)
+				at.WantErr(t, err, broker.ErrNotFound)
+			})
+		})
+	}
 }

@@ -19,15 +19,7 @@ import (
 func distant(t *testing.T, test func(*testing.T, broker.Conn, broker.Entity, broker.Publisher), change ...func(*broker.Entity)) {
 	bubbletest.Run(t, func(t *testing.T) {
 		network := new(memnet.Network)
-		server, err := localnats.Start(t.Context(), localnats.Network(network))
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() {
-			at.Close(t, server)
-			time.Sleep(time.Minute) // for the server's last timers
-		})
-		c := dialTo(t, server.URL(), Dialer(func(ctx context.Context, kind, address string) (net.Conn, error) {
+		c := dialTo(t, virtualServer(t, network).URL(), Dialer(func(ctx context.Context, kind, address string) (net.Conn, error) {
 			c, err := network.DialContext(ctx, kind, address)
 			if err != nil {
 				return nil, err
@@ -38,6 +30,19 @@ func distant(t *testing.T, test func(*testing.T, broker.Conn, broker.Entity, bro
 		at.Ensure(t, c, e)
 		test(t, c, e, at.OpenPublisher(t, c, e.Topic))
 	})
+}
+
+// virtualServer starts a server for a test in virtual time.
+func virtualServer(t *testing.T, network *memnet.Network) *localnats.Emulator {
+	server, err := localnats.Start(t.Context(), localnats.Network(network))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		at.Close(t, server)
+		time.Sleep(time.Minute) // for the server's last timers
+	})
+	return server
 }
 
 func TestRoundTrips(t *testing.T) {
