@@ -53,8 +53,13 @@ func cluster(t testing.TB, partitions int32, opts ...kfake.Opt) (*kfake.Cluster,
 // dial opens a connection that is closed at the end of the test.
 func dial(t testing.TB, c *kfake.Cluster, change ...func(*Options)) broker.Conn {
 	t.Helper()
+	return dialSeeds(t, c.ListenAddrs(), change...)
+}
+
+func dialSeeds(t testing.TB, seeds []string, change ...func(*Options)) broker.Conn {
+	t.Helper()
 	o := Options{
-		Client: []kgo.Opt{kgo.SeedBrokers(c.ListenAddrs()...), kgo.FetchMaxWait(100 * time.Millisecond), kgo.MetadataMinAge(50 * time.Millisecond),
+		Client: []kgo.Opt{kgo.SeedBrokers(seeds...), kgo.FetchMaxWait(100 * time.Millisecond), kgo.MetadataMinAge(50 * time.Millisecond),
 			kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond })},
 		Logger: slog.New(slog.DiscardHandler),
 	}
@@ -228,6 +233,20 @@ func virtualWire(t *testing.T, opts ...kfake.Opt) (*kfake.Cluster, *wire, func(*
 		return &wireListener{l, w}, err
 	}))...)
 	return c, w, func(o *Options) { o.Client = append(o.Client, kgo.Dialer(network.DialContext)) }
+}
+
+// slowBroker and slowClient replace the short intervals of cluster and dial. A test that spans
+// minutes of virtual time would spend its CPU time on heartbeats, polls and retries.
+var slowBroker = kfake.BrokerConfigs(map[string]string{
+	"group.consumer.heartbeat.interval.ms": "1000",
+	"group.share.heartbeat.interval.ms":    "1000",
+	"group.initial.rebalance.delay.ms":     "0",
+	"share.record.lock.sweep.interval.ms":  "1000",
+})
+
+func slowClient(o *Options) {
+	o.Client = append(o.Client, kgo.FetchMaxWait(time.Second), kgo.MetadataMinAge(time.Second),
+		kgo.RetryBackoffFn(func(int) time.Duration { return time.Second }))
 }
 
 // until returns a context that is cancelled once the event has happened, as if its caller had given up.

@@ -18,6 +18,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
 	"github.com/onceline/onceline/deadletter"
+	localkafka "github.com/onceline/onceline/localstack/kafka"
 )
 
 // inspected is a group of a topic with one partition.
@@ -25,17 +26,19 @@ type inspected struct {
 	*testing.T
 	conn  broker.Conn
 	share bool
-	// lags is true if the group's start offset doesn't cover its latest acks (KAF-F-701).
-	lags bool
-	e    broker.Entity
+	e     broker.Entity
 }
 
 // onInspected runs a test in both modes on the emulator and, with ONCELINE_LOCAL=1, on Kafka.
 func onInspected(t *testing.T, group string, configs map[string]string, test func(*inspected)) {
 	t.Parallel()
 	servers := map[string]func(*testing.T, ...func(*Options)) broker.Conn{"emulator": func(t *testing.T, change ...func(*Options)) broker.Conn {
-		c, _ := cluster(t, 0)
-		return dial(t, c, change...)
+		k, err := localkafka.Start(t.Context(), localkafka.Configs(quick))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { at.Close(t, k) })
+		return dialSeeds(t, []string{k.Address()}, change...)
 	}}
 	if os.Getenv("ONCELINE_LOCAL") == "1" {
 		servers["real"] = realConn
@@ -44,7 +47,7 @@ func onInspected(t *testing.T, group string, configs map[string]string, test fun
 		for name, mode := range map[string]Mode{"group": Group, "share": Share} {
 			t.Run(server+"/"+name, func(t *testing.T) {
 				t.Parallel()
-				s := &inspected{T: t, conn: connect(t, func(o *Options) { o.Mode = mode }), share: mode == Share, lags: mode == Share && server == "real"}
+				s := &inspected{T: t, conn: connect(t, func(o *Options) { o.Mode = mode }), share: mode == Share}
 				s.e = broker.Entity{Topic: newTopic(t, s.conn, configs), Group: group}
 				if group == "" {
 					s.e.Group = s.e.Topic + "-g"
@@ -224,7 +227,7 @@ func TestInspectRemovalKeepsTheOthersInOrder(t *testing.T) {
 				if got := s.receiveAndAck(3); got != "m-3 m-4 m-5" {
 					s.Fatalf("received %s", got)
 				}
-				if s.lags { // the three acks block a removal until a replay undoes them
+				if s.share { // the three acks block a removal until a replay undoes them (KAF-F-701)
 					at.WantErr(s, s.delete(), broker.ErrUnsupported)
 					_, err := broker.Replay(s.ctx(), s.conn, s.e, broker.ReplayOptions{Since: time.Unix(1, 0)})
 					s.check(err)
@@ -241,7 +244,7 @@ func TestInspectHidesAckedMessages(t *testing.T) {
 	onInspected(t, broker.DeadLetterGroup, nil, func(s *inspected) {
 		s.publish(messages(4, 0)...)
 		s.receiveAndAck(2)
-		if s.lags {
+		if s.share { // the start offset ignores the latest acks (KAF-F-701)
 			warnings := at.WatchErrors(s, s.conn)
 			s.wantListed("m-0", "m-1", "m-2", "m-3")
 			warnings.Wait(s, broker.ErrUnsupported)

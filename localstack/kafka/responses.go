@@ -15,6 +15,7 @@ import (
 // doesn't need those fields, but the Java client fails without them.
 func responseRewriters(topicName func(id [16]byte) string) map[kmsg.Key]func(kmsg.Request, kmsg.Response) {
 	var epochs producerEpochs
+	shares := &shareStartOffsets{latest: map[sharePartition]int64{}}
 	return map[kmsg.Key]func(kmsg.Request, kmsg.Response){
 		kmsg.CreateTopics:            completeCreateTopics,
 		kmsg.DescribeConfigs:         completeDescribeConfigs,
@@ -23,6 +24,13 @@ func responseRewriters(topicName func(id [16]byte) string) map[kmsg.Key]func(kms
 		kmsg.ConsumerGroupDescribe:   func(_ kmsg.Request, resp kmsg.Response) { nameAssignedTopics(resp, topicName) },
 		kmsg.InitProducerID:          epochs.recordEpoch,
 		kmsg.EndTxn:                  epochs.fenceOldEpoch,
+
+		kmsg.ShareAcknowledge:          shares.recordAcknowledge,
+		kmsg.ShareFetch:                shares.recordFetch,
+		kmsg.AlterShareGroupOffsets:    shares.forgetAltered,
+		kmsg.DeleteShareGroupOffsets:   shares.forgetDeletedOffsets,
+		kmsg.DeleteGroups:              shares.forgetDeletedGroups,
+		kmsg.DescribeShareGroupOffsets: shares.lowerStartOffsets,
 	}
 }
 

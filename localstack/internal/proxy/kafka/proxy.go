@@ -35,7 +35,7 @@ type Proxy struct {
 	SASL    bool // the broker is the emulator, and requires a password
 
 	// Rewrite maps an API key to a function that modifies the broker's
-	// responses for that API.
+	// responses for that API. For ShareFetch, it sees only requests with acks.
 	Rewrite map[kmsg.Key]func(kmsg.Request, kmsg.Response)
 	// EditBatches, if set, modifies in place the record batches of each partition
 	// in a Fetch or ShareFetch response.
@@ -233,6 +233,9 @@ func (k *kafkaLink) matchesEntity(entity string, msg any, group string) bool {
 func (k *kafkaLink) recordRequest(open *openRequest, r *kafkaRequest) {
 	if r.key == keyShareFetch {
 		open.group = k.recordShareSession(r)
+		if !fault.Settle.Covers(r.ops()) {
+			return // don't decode a large response that no function needs
+		}
 	}
 	if r.key == keyAlterConfigs || k.Rewrite[kmsg.Key(r.key)] != nil {
 		open.request = r.decode()
