@@ -215,20 +215,20 @@ func TestGroupEvictedMemberSetsNothingBack(t *testing.T) {
 	conn := dial(t, c, func(o *Options) { o.Session = 8 * time.Second })
 	p := at.OpenPublisher(t, conn, "t")
 	at.Publish(t, p, messages(50, 0)...)
-	a := at.OpenReceiver(t, conn, "t/g")
+	var paused pausedWrites
+	a := at.OpenReceiver(t, dial(t, c, paused.option), "t/g")
 	held := at.Receive(t, a, 20)
-	evict(t, conn, a, "g")
+	resume := paused.pause(t) // so that a can't rejoin before b has finished
+	evicted, _ := clientOf(a).GroupMetadata()
+	evictMember(t, conn, "g", evicted)
 	b := at.OpenReceiver(t, conn, "t/g")
-	got := tryReceive(t, b, 1, 5*time.Second)
-	for evictions := 1; len(got) == 0 && evictions < 10; evictions++ {
-		evict(t, conn, a, "g") // a rejoined before b joined, and kept the partition
-		got = tryReceive(t, b, 1, 5*time.Second)
-	}
-	got = append(got, at.Receive(t, b, 50-len(got))...)
-	at.WantStates(t, at.Settle(t, b, broker.Ack, got...), broker.Confirmed)
-	if err := b.Close(at.Context(t, at.Timeout)); err != nil {
-		t.Fatal(err)
-	}
+	at.WantStates(t, at.Settle(t, b, broker.Ack, at.Receive(t, b, 50)...), broker.Confirmed)
+	closeNow(t, b)
+	resume()
+	at.Eventually(t, "the evicted member to rejoin", func() bool {
+		member, generation := clientOf(a).GroupMetadata()
+		return member != evicted && member != "" && generation > 0
+	})
 	for i, o := range at.Settle(t, a, broker.Ack, held...) {
 		if o.State != broker.LeaseLost {
 			t.Fatalf("ack %d from before the eviction: %v (%v)", i, o.State, o.Err)

@@ -30,10 +30,10 @@ func eachProtocol(t *testing.T, test func(t *testing.T, member func(name string,
 	for name, protocol := range protocols {
 		t.Run(name, func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
-				c, network := virtualCluster(t, kfake.SeedTopics(4, "wide"))
+				c, network := virtualCluster(t, slowBroker, kfake.SeedTopics(4, "wide"))
 				at.Publish(t, at.OpenPublisher(t, dial(t, c, network, byKey), "wide"), messages(4, 0, "0", "1", "2", "3")...)
 				test(t, func(name string, change ...func(*Options)) broker.Conn {
-					return dial(t, c, append([]func(*Options){network, func(o *Options) { protocol(o, name) }}, change...)...)
+					return dial(t, c, append([]func(*Options){network, slowClient, func(o *Options) { protocol(o, name) }}, change...)...)
 				})
 			})
 		})

@@ -20,7 +20,7 @@ import (
 // option for dial with the credentials of a URL, and a function that revokes a password and
 // closes all connections.
 func guardedCluster(t *testing.T, rawURL string) (c *kfake.Cluster, login func(*Options), revoke func(password string, code *kerr.Error)) {
-	c, w, network := virtualWire(t, kfake.EnableSASL(), kfake.Superuser("PLAIN", "app", "right"))
+	c, w, network := virtualWire(t, slowBroker, kfake.EnableSASL(), kfake.Superuser("PLAIN", "app", "right"))
 	u, err := url.Parse(rawURL)
 	if err != nil {
 		t.Fatal(err)
@@ -29,7 +29,7 @@ func guardedCluster(t *testing.T, rawURL string) (c *kfake.Cluster, login func(*
 	if err != nil {
 		t.Fatal(err)
 	}
-	login = func(o *Options) { o.Client = append(o.Client, parsed.Client...); network(o) }
+	login = func(o *Options) { o.Client = append(o.Client, parsed.Client...); network(o); slowClient(o) }
 	return c, login, func(password string, code *kerr.Error) {
 		c.ControlKey(kmsg.SASLAuthenticate.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
 			c.KeepControl()

@@ -1,10 +1,13 @@
 package kafka
 
 import (
+	"context"
 	"encoding/binary"
 	"net"
 	"sync"
+	"testing"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -131,4 +134,36 @@ func (c *wireConn) Close() error {
 	delete(c.w.conns, c)
 	c.w.mu.Unlock()
 	return c.Conn.Close()
+}
+
+// pausedWrites can hold back every request of a client, as if its process were frozen.
+type pausedWrites struct{ gate sync.RWMutex }
+
+func (p *pausedWrites) option(o *Options) {
+	o.Client = append(o.Client, kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
+		c, err := new(net.Dialer).DialContext(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
+		return pausedConn{c, p}, nil
+	}))
+}
+
+// pause holds back requests until resume is called or the test ends.
+func (p *pausedWrites) pause(t testing.TB) (resume func()) {
+	p.gate.Lock()
+	resume = sync.OnceFunc(p.gate.Unlock)
+	t.Cleanup(resume)
+	return resume
+}
+
+type pausedConn struct {
+	net.Conn
+	*pausedWrites
+}
+
+func (c pausedConn) Write(p []byte) (int, error) {
+	c.gate.RLock()
+	defer c.gate.RUnlock()
+	return c.Conn.Write(p)
 }
