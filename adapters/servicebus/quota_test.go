@@ -66,7 +66,7 @@ func TestCredits(t *testing.T) {
 		{"idle sessions", at.IdleLoad, true, 0, 0},
 		{"light sessions", at.LightLoad, true, 1000, 2000},
 		{"busy new sessions", at.Load{Calls: 4, Batch: 20, Every: at.BusyLoad.Every}, true, 1000, 2000},
-		{"busy ten sessions", at.BusyLoad, true, 10, 2500},
+		{"busy ten sessions", at.Load{Calls: 50, Batch: 20, Every: at.BusyLoad.Every}, true, 10, 2300},
 		{"busy one session", at.BusyLoad, true, 1, 3100},
 	} {
 		virtualRun(t, c.name, func(t *testing.T) {
@@ -95,9 +95,9 @@ func TestPublishAtTheQuota(t *testing.T) {
 }
 
 func TestConsumeAtTheQuota(t *testing.T) {
-	for name, keys := range map[string]int{"queue": 0, "one session": 1, "ten sessions": 10} {
+	for name, keys := range map[string]int{"queue": 0, "one session": 1, "fifty sessions": 50} {
 		virtualRun(t, name, func(t *testing.T) {
-			const n = 2500
+			const n = 3000
 			m, p, r := metered(t, keys > 0)
 			for ms := at.Backlog(n, keys); len(ms) > 0; ms = ms[500:] {
 				at.Publish(t, p, ms[:500]...)
@@ -105,7 +105,7 @@ func TestConsumeAtTheQuota(t *testing.T) {
 			}
 			m.reset()
 			took := at.DrainThrottled(t, r, n)
-			if credits := m.credits.Load(); credits > n*4/3 || took > n*time.Second/800 || m.throttled.Load()*10 > m.requests.Load() {
+			if credits := m.credits.Load(); credits > n*5/4 || took > n*time.Second/800 || m.throttled.Load()*10 > m.requests.Load() {
 				t.Errorf("took %s and %d credits, and %d of %d requests were throttled", took, credits, m.throttled.Load(), m.requests.Load())
 			}
 		})
