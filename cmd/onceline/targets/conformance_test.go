@@ -1,61 +1,131 @@
 package targets
 
 import (
+	"context"
+	"net"
 	"testing"
 	"time"
 
+	"github.com/onceline/onceline/adapters/nats"
+	"github.com/onceline/onceline/adapters/rabbitmq"
+	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/conformance"
+	"github.com/onceline/onceline/internal/bubbletest"
+	"github.com/onceline/onceline/localstack"
+	"github.com/onceline/onceline/localstack/memnet"
+	localrabbitmq "github.com/onceline/onceline/localstack/rabbitmq"
 )
 
-// TestConformance asks one target of each broker; "onceline verify" asks all, with a
-// longer soak. The clouds' runs show which rights they need, besides.
-//
-// Probes measure time, so this test is not parallel: next to the package's CPU-bound tests
-// each round trip would wait for hundreds of milliseconds in the scheduler.
+// No test in this file depends on a real lease or heartbeat. "onceline verify" runs every embedded
+// target, and measures those in real time.
+
+// quickSoak is the number of messages that deliver.exactly-once publishes in these tests.
+const quickSoak = 300
+
+// Each cloud's suite runs under the permissions that docs/reference/cloud.md lists, and must use
+// all of them. Kafka's client can't run in virtual time under the suite, so only two of its
+// claims, which wait for no session, are tested here.
 func TestConformance(t *testing.T) {
-	// What NATS forgets shows where it is killed within 100 ms of an ack. So that is asked
-	// before this process is busy with all the rest.
-	forgets := string(boundary.SettleDurable)
-	t.Run("nats alone", func(t *testing.T) {
-		conformance.Test(t, NATS(), func(o *conformance.Options) { o.Claims = []string{forgets} })
-	})
-	seen := map[string]bool{}
-	test := func(t *testing.T, target conformance.Target, also func(t *testing.T)) {
-		seen[target.Broker] = true
+	t.Parallel()
+	test := func(target conformance.Target, checkPermissions func(t *testing.T)) {
 		target.Soak = quickSoak
 		t.Run(target.Name, func(t *testing.T) {
 			t.Parallel()
-			conformance.Test(t, target, func(o *conformance.Options) {
-				o.Timeout, o.Parallel = 5*time.Minute, 5 // several targets at once
-				for _, c := range conformance.Claims() {
-					if id := string(c.ID); id != forgets || target.Broker != "nats" {
-						o.Claims = append(o.Claims, id)
-					}
-				}
-			})
-			also(t)
+			conformance.Test(t, target, func(o *conformance.Options) { o.Timeout, o.Parallel = 5*time.Minute, 5 })
+			checkPermissions(t)
 		})
 	}
-	// These mostly wait for leases and sessions, and are the most sensitive to delays.
-	t.Run("real time", func(t *testing.T) {
-		for _, target := range []conformance.Target{NATS(), KafkaGroup()} {
-			test(t, target, func(*testing.T) {})
-		}
-	})
 	for _, r := range roleRuns(t) {
-		test(t, r.target, r.check)
+		test(r.target, r.check)
 	}
 	for _, r := range cloudRights {
 		requests := new(counter)
-		test(t, r.target(r.traced(requests)), func(t *testing.T) { r.check(t, requests) })
+		test(r.target(r.traced(requests)), func(t *testing.T) { r.check(t, requests) })
 	}
-	for _, target := range []conformance.Target{Memory(), RabbitMQQuorum()} {
-		test(t, target, func(*testing.T) {})
+	t.Run("kafka-group", func(t *testing.T) {
+		t.Parallel()
+		conformance.Test(t, KafkaGroup(), func(o *conformance.Options) { o.Claims = []string{"txn.read-uncommitted", "txn.rewind"} })
+	})
+}
+
+func TestConformanceInVirtualTime(t *testing.T) {
+	for name, c := range map[string]struct {
+		target  conformance.Target
+		start   virtualStarter
+		answers int            // the minimum; claims that need a process to kill or freeze get no answer
+		skip    boundary.Claim // needs such a process too, but gets a wrong answer without it
+	}{
+		"nats":            {natsTarget("nats"), startVirtualNATS, 90, ""},
+		"rabbitmq-stream": {rabbitMQStreamTarget(), startVirtualOlderStreams, 80, boundary.SettleStaleBeforeRedelivery},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				defer time.Sleep(time.Minute) // for the servers' last timers
+				// One probe at a time, because a probe that waits for another's mutex stops the clock.
+				o := conformance.Options{Seed: 1, Parallel: 1, Timeout: 10 * time.Minute}
+				r, err := conformance.Run(t.Context(), inVirtualTime(c.target, c.start), o)
+				if err != nil {
+					t.Fatal(err)
+				}
+				for _, f := range r.Targets[0].Findings {
+					if f.Verdict.Fails() && f.Claim != string(c.skip) {
+						t.Errorf("%s: %s: declared %s, observed %s: %s", f.Claim, f.Verdict.Words(), f.Declared, f.Observed, f.Reason)
+					}
+				}
+				if r.Summary.Equal < c.answers || r.Targets[0].Error != "" {
+					t.Errorf("%d claims were answered as declared, want at least %d: %s", r.Summary.Equal, c.answers, r.Targets[0].Error)
+				}
+			})
+		})
 	}
-	for _, target := range Embedded() {
-		if !seen[target.Broker] {
-			t.Errorf("no target of %s is asked", target.Broker)
+}
+
+// A virtualStarter starts a broker on an in-memory network.
+type virtualStarter func(context.Context, *memnet.Network) (*conformance.Instance, error)
+
+func inVirtualTime(t conformance.Target, start virtualStarter) conformance.Target {
+	t.Patience, t.Soak = time.Second, quickSoak
+	t.Start = func(ctx context.Context) (*conformance.Instance, error) {
+		i, err := start(ctx, new(memnet.Network))
+		if err != nil {
+			return nil, err
 		}
+		// A worker process can't reach the network. The hooks read the URL of the original.
+		withoutURL := *i
+		withoutURL.URL = ""
+		return &withoutURL, nil
 	}
+	t.Private = t.Start
+	return t
+}
+
+func startVirtualNATS(ctx context.Context, network *memnet.Network) (*conformance.Instance, error) {
+	stack, err := localstack.StartOn(ctx, network, localstack.NATSName)
+	if err != nil {
+		return nil, err
+	}
+	i := natsInstance(loopbackInstance(stack.Emulators()[0], natsBatches))
+	i.Open = func(ctx context.Context) (broker.Conn, error) {
+		return nats.Dial(ctx, i.URL, nats.Dialer(network.DialContext))
+	}
+	i.Kill, i.Close = nil, stack.Close // only a child process can be killed
+	return i, nil
+}
+
+// startVirtualOlderStreams starts the emulator of RabbitMQ 3.10, and connects to its streams.
+func startVirtualOlderStreams(ctx context.Context, network *memnet.Network) (*conformance.Instance, error) {
+	stack, err := localstack.StartWith(ctx, localstack.Options{Network: network, Ports: map[string][]int{localstack.RabbitMQName: {0}},
+		RabbitMQ: []localrabbitmq.Option{localrabbitmq.WithRelease(localrabbitmq.V3)}})
+	if err != nil {
+		return nil, err
+	}
+	e := stack.Emulators()[0]
+	_, port, _ := net.SplitHostPort(e.Address())
+	i := loopbackInstance(e, "?queue=stream&heartbeat=1s&stream-port="+port)
+	i.Open = func(ctx context.Context) (broker.Conn, error) {
+		return rabbitmq.Dial(ctx, i.URL, rabbitmq.Dialer(network.DialContext))
+	}
+	i.Entity, i.Close = twoNames("/"), stack.Close
+	return i, nil
 }
