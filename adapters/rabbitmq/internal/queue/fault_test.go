@@ -266,6 +266,8 @@ func TestConsume(t *testing.T) {
 			ch := h.raw(t)
 			// What was handled as the connection went may come once more.
 			at.Eventually(t, "nothing waits", func() bool { return ready(t, ch, e.Subscription) == 0 })
+			at.Publish(t, broker.Retry(p, broker.RetryPolicy{}), at.Message("last"))
+			at.Eventually(t, "the message after the redeliveries", func() bool { return count() == 201 })
 			cancel()
 			if err := <-ended; err != nil {
 				t.Fatal(err)
