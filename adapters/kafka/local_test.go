@@ -29,7 +29,7 @@ import (
 
 func TestMain(m *testing.M) {
 	runIfMember()
-	sidebyside.Tests(4)
+	sidebyside.Tests(8)
 	goleak.VerifyTestMain(withServer{m})
 }
 

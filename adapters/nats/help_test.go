@@ -28,7 +28,7 @@ const longLease = 10 * at.Timeout
 var shared *server.Server
 
 func TestMain(m *testing.M) {
-	sidebyside.Tests(4)
+	sidebyside.Tests(8)
 	dir, err := os.MkdirTemp("", "onceline-nats")
 	if err != nil {
 		panic(err)

@@ -7,12 +7,15 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"github.com/onceline/onceline/internal/sidebyside"
 )
 
 // TestMain fails the run if a goroutine has leaked. The exception is a send that the SDK
 // itself leaks when a test breaks its connection (SB-F-66), and the goroutines that wait for
 // that send.
 func TestMain(m *testing.M) {
+	sidebyside.Tests(4)
 	if code := m.Run(); code != 0 {
 		os.Exit(code)
 	}

@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 	crashes.RunIfConsumer()
 	_ = os.Unsetenv("AWS_CA_BUNDLE") // the machine's, which the SDK would parse for each connection
 	pingTimeout = time.Minute
-	sidebyside.Tests(4)
+	sidebyside.Tests(8)
 	// A package that Pub/Sub's client imports starts this as it is loaded.
 	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("go.opencensus.io/stats/view.(*worker).start"))
 }

@@ -13,11 +13,15 @@ import (
 	"github.com/onceline/onceline/adapters/rabbitmq/internal/rabbittest"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
+	"github.com/onceline/onceline/internal/sidebyside"
 	"github.com/onceline/onceline/localstack/fault"
 	emulator "github.com/onceline/onceline/localstack/rabbitmq"
 )
 
-func TestMain(m *testing.M) { rabbittest.Main(m) }
+func TestMain(m *testing.M) {
+	sidebyside.Tests(6)
+	rabbittest.Main(m)
+}
 
 // host is a broker to test against.
 type host struct {

@@ -12,10 +12,14 @@ import (
 	"github.com/onceline/onceline/adapters/rabbitmq/internal/rabbittest"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
+	"github.com/onceline/onceline/internal/sidebyside"
 	emulator "github.com/onceline/onceline/localstack/rabbitmq/stream"
 )
 
-func TestMain(m *testing.M) { rabbittest.Main(m) }
+func TestMain(m *testing.M) {
+	sidebyside.Tests(6)
+	rabbittest.Main(m)
+}
 
 // dialErr connects as the public package does.
 func dialErr(ctx context.Context, url string, opts ...config.Option) (broker.Conn, error) {
