@@ -5,15 +5,18 @@ PACKAGES := ./... ./.ci/check ./.ci/amqp091
 MODULES := .ci/browser .ci/compose .ci/tools bench examples/metrics examples/orm integrations/gocloud integrations/survey integrations/watermill
 TOOL := go tool -modfile=$(CURDIR)/.ci/tools/go.mod
 # .ci/install and .ci/clients predate the shellcheck rule and are exempt.
-SCRIPTS := .ci/run .ci/dist .ci/apidiff .ci/release .ci/stock-clients localstack/clients/java/run
+SCRIPTS := .ci/run .ci/check-changes .ci/newest .ci/dist .ci/apidiff .ci/release .ci/stock-clients localstack/clients/java/run
 
-.PHONY: help build test lint compat generate bench bench-stores dist
+.PHONY: help build check test lint compat generate bench bench-stores dist
 
 help: ## List these tasks
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 build: ## Build the command as ./onceline
 	go build ./cmd/onceline
+
+check: ## Vet and test the changed packages and the adapter contract, and simulate briefly (optional: BASE=)
+	@.ci/check-changes $(BASE)
 
 test: ## Run the tests that need no installed server
 	go test ./...
