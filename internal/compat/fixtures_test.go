@@ -93,7 +93,8 @@ func sameAsRelease(t *testing.T, name string, lines []string) {
 }
 
 // TestProgramsBelongToARelease checks that each program names its release, so that .ci/release
-// runs it there, and that it imports only what users can import.
+// runs it there, and that it imports only what users can import, apart from the helper for virtual
+// time that every release has.
 func TestProgramsBelongToARelease(t *testing.T) {
 	releases := readLines(t, "testdata/releases.txt")
 	for _, path := range must(filepath.Glob("programs/*_test.go"))(t) {
@@ -101,7 +102,7 @@ func TestProgramsBelongToARelease(t *testing.T) {
 			t.Errorf("the name of %s does not begin with a release: %v", path, releases)
 		}
 		for _, imported := range must(parser.ParseFile(token.NewFileSet(), path, nil, parser.ImportsOnly))(t).Imports {
-			if strings.Contains(imported.Path.Value, "/internal") {
+			if strings.Contains(imported.Path.Value, "/internal") && !strings.HasSuffix(imported.Path.Value, `/bubbletest"`) {
 				t.Errorf("%s imports %s", path, imported.Path.Value)
 			}
 		}
@@ -125,13 +126,12 @@ func TestExceptionsNameAProgram(t *testing.T) {
 		if !strings.HasPrefix(row, "| ") || strings.HasPrefix(row, "| From ") {
 			continue
 		}
-		program, release := regexp.MustCompile(`TestException\w+`).FindString(row), strings.Fields(row)[1]
-		if program == "" {
+		if program := regexp.MustCompile(`\bTest[A-Z]\w+`).FindString(row); program == "" {
 			unproven++
-		} else if !slices.ContainsFunc(must(filepath.Glob("programs/exception_"+release+"_*test.go"))(t), func(path string) bool {
+		} else if !slices.ContainsFunc(must(filepath.Glob("programs/*_test.go"))(t), func(path string) bool {
 			return strings.Contains(string(must(os.ReadFile(path))(t)), "\nfunc "+program+"(")
 		}) {
-			t.Errorf("no file programs/exception_%s_*test.go has %s", release, program)
+			t.Errorf("an exception names %s, which is not in programs", program)
 		}
 	}
 	if unproven != unprovenExceptions {

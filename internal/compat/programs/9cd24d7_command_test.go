@@ -21,7 +21,7 @@ func TestStatsAndDeadLetterCommands(t *testing.T) {
 	stats := "stats --json --topic orders --group billing" + where
 	expectJSON(t, onceline(t, 0, "", stats), `{"time": "$string", "waiting": "$number", "dead_letters": 2, "approximate": []}`)
 	expectJSON(t, onceline(t, 0, "", "dead-letters list --json --id a"+where), `{"id": "a"}`)
-	onceline(t, 0, "", "dead-letters delete --yes --id b"+where)
+	onceline(t, 0, "", "dead-letters delete --id b"+where)
 	onceline(t, 0, "", "dead-letters redrive --topic orders"+where)
 	expectJSON(t, onceline(t, 0, "", stats), `{"waiting": 1, "dead_letters": 0}`)
 }

@@ -8,10 +8,10 @@ import (
 	"strconv"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/bubbletest"
 )
 
 // billingConsumer is a Consume of the memory broker in virtual time.
@@ -25,7 +25,7 @@ type billingConsumer struct {
 // withBillingConsumer publishes n messages, and calls observe while Consume handles them.
 func withBillingConsumer(t *testing.T, n int, o broker.ConsumeOptions, h func(ctx context.Context, elapsed time.Duration) error, observe func(*billingConsumer)) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		c := &billingConsumer{t: t, conn: must(broker.Open(ctx, "mem://"+rand.Text()))(t)}
 		closeAtEnd(t, c.conn)
