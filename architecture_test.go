@@ -49,9 +49,9 @@ func list(t *testing.T, args ...string) []listed {
 // another adapter's internal packages.
 var rules = []struct{ packages, imports string }{
 	{"broker/boundary", ""},
-	{"broker", ""},
+	{"broker", "internal/handover internal/receiveloop"},
 	{"broker/otel", "broker external"},
-	{"broker/...", "broker broker/boundary broker/internal/... internal/handover internal/origin internal/sleep internal/throttle internal/transfer"},
+	{"broker/...", "broker broker/boundary internal/handover internal/origin internal/receiveloop internal/sleep internal/throttle internal/transfer"},
 	{"brokertest/...", "broker broker/boundary internal/bubbletest"},
 
 	{"adapters/internal/...", "broker/... adapters/internal/... internal/sleep"},
@@ -79,8 +79,8 @@ var rules = []struct{ packages, imports string }{
 	{"dedup/internal/servertest", "localstack/..."},
 	{"dedup/mysql dedup/postgres dedup/sqlite dedup/redis dedup/otel", "broker dedup dedup/internal/... external"},
 	{"dedup/audit", "internal/input"},
-	{"dedup/...", "broker dedup dedup/internal/claimfirst dedup/internal/relayhub internal/idshape internal/origin internal/sleep"},
-	{"bridge pipeline", "broker broker/boundary dedup internal/origin internal/sleep"},
+	{"dedup/...", "broker dedup dedup/internal/claimfirst dedup/internal/relayhub internal/idshape internal/origin internal/receiveloop internal/sleep"},
+	{"bridge pipeline", "broker broker/boundary dedup internal/handover internal/origin internal/receiveloop internal/sleep"},
 	{"pipeline/otel", "pipeline external"},
 	{"deadletter", "bridge broker"},
 

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/handover"
+	"github.com/onceline/onceline/internal/receiveloop"
 )
 
 // Bridge moves messages from a receiver to a publisher. It publishes each message under its
@@ -64,7 +66,8 @@ var errFinished = errors.New("bridge: finished")
 
 // Run moves messages until ctx ends, Count is reached or the source is Idle. It then
 // finishes the work in progress within StopTimeout, and returns nil. It waits for a broker
-// that is unreachable.
+// that is unreachable. If messages are in flight and none is moved for a minute, it reports
+// [broker.ErrStalled] in the receiver's health and to Options.ErrorHook.
 //
 // Run returns early with an error that retrying can't fix: a [StopError], [ErrStuck], or the
 // error for a closed receiver or publisher, a missing subscription or a missing permission.
@@ -86,6 +89,7 @@ func (b *Bridge) Run(ctx context.Context) error {
 	defer b.stats.inFlight.Store(0)
 	defer broker.WatchErrors(b.from, func(err error) { b.reportError(fmt.Errorf("bridge: source: %w", err)) })()
 	defer broker.WatchErrors(b.to, func(err error) { b.reportError(fmt.Errorf("bridge: destination: %w", err)) })()
+	defer receiveloop.WatchStalls(b.from, receiveloop.StallAfter, r.unmoved, func(err error) { b.reportError(fmt.Errorf("bridge: %w", err)) })()
 
 	var lanes, rest sync.WaitGroup
 	for range b.o.Lanes {
@@ -110,6 +114,9 @@ func (b *Bridge) Run(ctx context.Context) error {
 	r.broadcastLocked()
 	r.mu.Unlock()
 	rest.Wait()
+	for t := range r.inFlight {
+		handover.End(t.d.Handle)
+	}
 	if cause := context.Cause(r.ctx); ctx.Err() == nil && !errors.Is(cause, errFinished) {
 		return cause
 	}
@@ -147,6 +154,19 @@ type run struct {
 	outageFailures int
 	resume         time.Time
 	probing        bool
+}
+
+// unmoved returns since when messages are in flight and none has finished.
+func (r *run) unmoved() (s receiveloop.Stall) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.inFlight) > 0 {
+		s.Since, s.Reason = r.lastProgress, fmt.Sprintf("none of the messages in flight (%d) has been moved", len(r.inFlight))
+	}
+	if r.cause != errNone {
+		s.LastError = r.cause
+	}
+	return s
 }
 
 // broadcastLocked wakes all goroutines in waitLocked.

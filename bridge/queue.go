@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/handover"
 )
 
 // task is a delivery in flight.
@@ -117,6 +118,7 @@ func (m *recentSet) add(x ident) {
 
 // removeLocked removes t from the tasks in flight.
 func (r *run) removeLocked(t *task) {
+	handover.End(t.d.Handle)
 	delete(r.inFlight, t)
 	r.bytes -= len(t.d.Body)
 	r.lastProgress = time.Now()

@@ -8,13 +8,9 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/receiveloop"
 	"github.com/onceline/onceline/internal/sleep"
 )
-
-// isPermanent reports whether retrying can't fix an error of Receive.
-func isPermanent(err error) bool {
-	return isAny(err, broker.ErrClosed, broker.ErrInvalid, broker.ErrUnsupported, broker.ErrUnauthorized, broker.ErrNotFound, broker.ErrConflict)
-}
 
 func isAny(err error, kinds ...error) bool {
 	return slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
@@ -51,7 +47,7 @@ func (r *run) receiveLoop() {
 				return
 			}
 			quiet = time.Now() // restart the idle time, because messages in flight may still be nacked and redelivered
-		case err != nil && isPermanent(err):
+		case err != nil && receiveloop.IsPermanent(err):
 			r.end(fmt.Errorf("bridge: receive: %w", err))
 			return
 		case err != nil:

@@ -1,9 +1,6 @@
 package broker
 
-import (
-	"context"
-	"errors"
-)
+import "context"
 
 // Handler processes one delivery. Its result decides how the message is settled:
 //
@@ -91,14 +88,4 @@ func Consume(ctx context.Context, r Receiver, h Handler, o ConsumeOptions) error
 		return err
 	}
 	return newConsumer(ctx, r, h, o).run()
-}
-
-// final reports whether repeating the call that returned err is useless.
-func final(err error) bool {
-	for _, kind := range []error{ErrClosed, ErrNotFound, ErrUnauthorized, ErrInvalid, ErrConflict, ErrUnsupported} {
-		if errors.Is(err, kind) {
-			return true
-		}
-	}
-	return false
 }

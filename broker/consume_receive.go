@@ -9,18 +9,18 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/onceline/onceline/broker/internal/link"
+	"github.com/onceline/onceline/internal/receiveloop"
 )
 
 // source holds what Consume gets from its receiver's As method.
 //
 // A test double may implement only Receive and Settle, so Consume doesn't call As until there
 // is evidence of a complete receiver. Any of these is enough: the receiver has a Streamer
-// method, package driver calls back (see [link.AttachKey]), or a delivery has a Handle.
+// method, package driver calls back (see [receiveloop.AttachKey]), or a delivery has a Handle.
 type source struct {
 	once      sync.Once
 	attached  atomic.Bool
-	driver    link.Receiver // nil if the receiver is not built on package driver
+	driver    receiveloop.Receiver // nil if the receiver is not built on package driver
 	stopWatch func()
 	// recycler is set if the receiver is that of package driver, without a wrapper. Only then
 	// is it known that nothing keeps the deliveries that pass through Receive and Settle.
@@ -39,7 +39,7 @@ func (s *source) name() string {
 
 func (s *source) setStall(err error) {
 	if s.attached.Load() && s.driver != nil {
-		s.driver.SetStall(err, false)
+		s.driver.SetStall(err)
 	}
 }
 
@@ -47,7 +47,7 @@ func (s *source) setStall(err error) {
 // how many deliveries the current Receive may request.
 func (c *consumer) attach() int {
 	c.source.once.Do(func() {
-		provides(c.r, &c.source.driver)
+		receiveloop.Provides(c.r, &c.source.driver)
 		c.source.attached.Store(true)
 		c.source.stopWatch = WatchErrors(c.r, c.report)
 		c.warnOfSlowSetup()
@@ -67,7 +67,7 @@ func (c *consumer) warnOfSlowSetup() {
 			"To handle keys in parallel, set Entity.Partitions on NATS, or ordered-window in a RabbitMQ URL. Otherwise set Workers to 1.", c.source.name(), c.opts.Workers))
 	}
 	var hidden Streamer
-	if _, decided := c.r.(streamerSource); !decided && c.opts.Semantics == AtLeastOnce && provides(c.r, &hidden) {
+	if _, decided := c.r.(streamerSource); !decided && c.opts.Semantics == AtLeastOnce && receiveloop.Provides(c.r, &hidden) {
 		slog.Warn(fmt.Sprintf("consume%s: the wrapper %T turns streaming off, which can make receiving many times slower. "+
 			"Give it a Streamer method; see broker.StreamerOf.", c.source.name(), c.r))
 	}
@@ -82,7 +82,7 @@ func (c *consumer) detach() {
 }
 
 func limitsOf(r Receiver) (l ReceiverLimits) {
-	provides(r, &l)
+	receiveloop.Provides(r, &l)
 	return l
 }
 
@@ -136,7 +136,7 @@ func (c *consumer) receive() error {
 			return nil
 		case interrupted && errors.Is(err, context.Canceled):
 			continue
-		case err != nil && final(err):
+		case err != nil && receiveloop.IsPermanent(err):
 			return err
 		case err != nil:
 			c.report(err)
@@ -194,7 +194,7 @@ func (c *consumer) nextRequest() request {
 	f.calls++
 	f.current = request{ctx: c.life.ctx, max: c.capacityLocked(), call: f.calls, restart: f.restart}
 	if !c.source.attached.Load() {
-		f.current.ctx = context.WithValue(f.current.ctx, link.AttachKey{}, c.attach)
+		f.current.ctx = context.WithValue(f.current.ctx, receiveloop.AttachKey{}, c.attach)
 	}
 	if f.stream != nil {
 		ctx, cancel := context.WithCancel(f.current.ctx)

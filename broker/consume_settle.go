@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/onceline/onceline/internal/receiveloop"
 )
 
 const (
@@ -175,7 +177,7 @@ func (s *settler) applyOutcomeLocked(t *task, o *Outcome) {
 	case t.action == Nack && t.delay > 0 && errors.Is(err, ErrUnsupported):
 		s.delayNackLocked(t)
 		return
-	case !final(err) && (t.tries+1 < settleTries || passing(err) && !t.lease.lost):
+	case !receiveloop.IsPermanent(err) && (t.tries+1 < settleTries || passing(err) && !t.lease.lost):
 		if t.tries++; t.tries%settleTries == 0 {
 			s.reportLocked(fmt.Errorf("still trying after %d attempts: %w", t.tries, err))
 		}
@@ -189,7 +191,7 @@ func (s *settler) applyOutcomeLocked(t *task, o *Outcome) {
 		t.reason, t.tries = "", 0
 		s.finishLocked(t, Nack, s.opts.Backoff.Max)
 		return
-	case !final(err):
+	case !receiveloop.IsPermanent(err):
 		err = fmt.Errorf("giving up after %d attempts: %w", t.tries+1, err)
 	}
 	if err != nil {
@@ -254,7 +256,7 @@ func (c *consumer) ackFirst(ds []Delivery) []Delivery {
 			switch {
 			case o.Err == nil && (o.State == Confirmed || o.State == Sent):
 				acked[index[i]] = true
-			case o.Err != nil && (o.State == LeaseLost || final(o.Err) || errors.Is(o.Err, ErrLeaseLost)):
+			case o.Err != nil && (o.State == LeaseLost || receiveloop.IsPermanent(o.Err) || errors.Is(o.Err, ErrLeaseLost)):
 				c.report(fmt.Errorf("a message was not handled, because its ack before the handler failed: %w", o.Err))
 			default:
 				if last = o.Err; last == nil {

@@ -4,16 +4,13 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/onceline/onceline/internal/receiveloop"
 )
 
-const (
-	// shortStall and longStall are the times without progress that count as a stall. The short
-	// one applies if the cause can't be a slow handler.
-	shortStall = 10 * time.Second
-	longStall  = time.Minute
-	// stallReminder is how often a continuing stall is reported again.
-	stallReminder = 5 * time.Minute
-)
+// shortStall is the time without progress that counts as a stall if the cause can't be a slow
+// handler.
+const shortStall = 10 * time.Second
 
 // stallState is what the watchdog needs to recognize and report a stall.
 type stallState struct {
@@ -45,7 +42,7 @@ func (c *consumer) pinOffsetLocked(t *task, delay time.Duration, why string) {
 		*pin = pinnedOffset{key: key, since: now}
 	}
 	if pin.key == key {
-		pin.until = now.Add(min(delay, MaxDelay) + longStall)
+		pin.until = now.Add(min(delay, MaxDelay) + receiveloop.StallAfter)
 		pin.reason = fmt.Sprintf("no offset after %d can be committed in partition %q, because message %q %s", t.d.Position.Offset, t.d.Position.Partition, t.d.ID, why)
 	}
 }
@@ -70,7 +67,7 @@ func (c *consumer) updateStallLocked(now time.Time) {
 	}
 	since := s.lastProgress
 	reason, known := c.stallReasonLocked(now.Sub(since))
-	if reason == "" && now.Before(s.pin.until) && now.Sub(s.pin.since) >= longStall && !c.throttle.paused {
+	if reason == "" && now.Before(s.pin.until) && now.Sub(s.pin.since) >= receiveloop.StallAfter && !c.throttle.paused {
 		since, reason, known = s.pin.since, s.pin.reason, false
 	}
 	if reason == "" {
@@ -78,13 +75,9 @@ func (c *consumer) updateStallLocked(now time.Time) {
 		c.source.setStall(nil)
 		return
 	}
-	err := fmt.Errorf("%w since %s: %s", ErrStalled, since.Format(time.RFC3339), reason)
-	if s.lastError != nil {
-		// The cause is not wrapped, so that the stall isn't mistaken for a handler's result.
-		err = fmt.Errorf("%w; last handler error: %s", err, reasonOf(s.lastError))
-	}
+	err := receiveloop.Stall{Since: since, Reason: reason, LastError: s.lastError}.Err()
 	c.source.setStall(err)
-	if !known && now.Sub(s.reported) >= stallReminder {
+	if !known && now.Sub(s.reported) >= receiveloop.StallReminder {
 		s.reported = now
 		c.reportLocked(err)
 	}
@@ -100,7 +93,7 @@ func (c *consumer) stallReasonLocked(idle time.Duration) (reason string, known b
 	f, workers := &c.tasks, c.pool.workers
 	// Neither a slow handler nor a low rate limit is a stall.
 	expected := max(4*c.window.pace.slowest, min(c.opts.HandlerTimeout, MaxDelay)+shortStall, 2*c.throttle.interval)
-	long := idle >= max(longStall, expected)
+	long := idle >= max(receiveloop.StallAfter, expected)
 	hung := long && f.byState[running] > 0 && !slices.ContainsFunc(workers, func(w *worker) bool {
 		return w.call.task != nil && time.Since(w.call.firstSeen) < idle/2
 	})

@@ -44,11 +44,11 @@ const (
 // task is a delivery in flight. Each is allocated separately, so that a task which stays for
 // long doesn't keep the bodies of finished tasks in memory.
 type task struct {
-	d         Delivery // as received; no handler sees it
-	key       string   // empty if the message is unordered
-	size      int      // bytes of the body and headers
-	arrived   time.Time
-	state     taskState
+	d       Delivery // as received; no handler sees it
+	key     string   // empty if the message is unordered
+	size    int      // bytes of the body and headers
+	arrived time.Time
+	state   taskState
 
 	firstParked time.Time // zero if it has never been parked
 

@@ -1,6 +1,10 @@
 package broker
 
-import "time"
+import (
+	"time"
+
+	"github.com/onceline/onceline/internal/receiveloop"
+)
 
 // Health describes whether a connection, publisher or receiver can work with its broker.
 // [HealthOf] returns it.
@@ -13,7 +17,7 @@ type Health struct {
 	// Errors that concern one message, such as ErrTooLarge, don't count. Nor does a
 	// cloud service's throttling, if another request has succeeded within ten seconds.
 	Err error
-	// Stall is an [ErrStalled] that gives the reason if [Consume] has messages but makes no
+	// Stall is an [ErrStalled] that gives the reason if a consumer has messages but makes no
 	// progress. It is nil otherwise. A stall doesn't set Err, because the cause may be a slow
 	// handler, or a dependency whose outage would make all replicas unready.
 	Stall error
@@ -44,7 +48,7 @@ type HealthMonitor interface {
 // [HealthMonitor], Err is ErrUnsupported.
 func HealthOf(of interface{ As(target any) bool }) Health {
 	var m HealthMonitor
-	if !provides(of, &m) || m == nil {
+	if !receiveloop.Provides(of, &m) || m == nil {
 		return Health{Err: Errorf(ErrUnsupported, nil, "health: type %T does not report its health", of)}
 	}
 	return m.Health()
@@ -59,7 +63,7 @@ func HealthOf(of interface{ As(target any) bool }) Health {
 // dropped. stop waits for hook to return, so hook must not call it. Call stop exactly once.
 func WatchErrors(of interface{ As(target any) bool }, hook func(error)) (stop func()) {
 	var m HealthMonitor
-	if !provides(of, &m) || m == nil {
+	if !receiveloop.Provides(of, &m) || m == nil {
 		return func() {}
 	}
 	errs, done := make(chan error, 64), make(chan struct{})
@@ -75,12 +79,4 @@ func WatchErrors(of interface{ As(target any) bool }, hook func(error)) (stop fu
 		close(errs)
 		<-done
 	}
-}
-
-// provides calls of.As(target), and returns false if that panics. A test double often embeds a
-// nil Receiver for the methods that it doesn't need, and Consume must work with such a
-// receiver.
-func provides(of interface{ As(target any) bool }, target any) (ok bool) {
-	defer func() { ok = recover() == nil && ok }()
-	return of.As(target)
 }

@@ -3,6 +3,8 @@ package broker
 import (
 	"context"
 	"time"
+
+	"github.com/onceline/onceline/internal/receiveloop"
 )
 
 // Figure is a value that a broker may know exactly, approximately or not at all. If Trust
@@ -158,7 +160,7 @@ func ListGroups(ctx context.Context, c Conn) ([]Entity, error) {
 
 func inspectorOf(c Conn) (Inspector, error) {
 	var i Inspector
-	if !provides(c, &i) || i == nil {
+	if !receiveloop.Provides(c, &i) || i == nil {
 		return nil, Errorf(ErrUnsupported, nil, "inspect: connection type %T does not provide broker.Inspector", c)
 	}
 	return i, nil

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/onceline/onceline/internal/receiveloop"
 )
 
 // Output is a message that a [ProcessHandler] returns for publishing, and its topic.
@@ -130,6 +132,9 @@ func (o ProcessOptions) withDefaults(s Scope) (ProcessOptions, error) {
 // then in growing batches. A message that has failed MaxAttempts times is dead-lettered in a
 // transaction. If that fails, ErrorHook gets the error and the message is retried.
 //
+// If no batch of a partition or queue is committed for a minute, or for MaxTime if that is longer,
+// Process reports [ErrStalled] in r's [Health] and to ErrorHook.
+//
 // If a commit's response is lost, Process resolves the commit before it does anything else. If
 // that hasn't succeeded DrainTimeout after ctx ends, it returns ErrUnknownOutcome. Then reopen
 // x, which ends the open transaction.
@@ -155,8 +160,11 @@ func Process(ctx context.Context, r Receiver, x Transactor, h ProcessHandler, o 
 	if err != nil {
 		return err
 	}
-	defer WatchErrors(r, func(err error) { o.ErrorHook(fmt.Errorf("process: %w", err)) })()
+	report := func(err error) { o.ErrorHook(fmt.Errorf("process: %w", err)) }
+	defer WatchErrors(r, report)()
 	p := &processor{r: r, x: x, h: h, o: o, size: o.Batch, toDeadLetter: map[string]string{}}
+	p.uncommitted.partitions = map[string]*uncommittedPartition{}
+	defer receiveloop.WatchStalls(r, max(receiveloop.StallAfter, o.MaxTime), p.uncommitted.oldest, report)()
 	if err := p.run(ctx); err != nil {
 		return fmt.Errorf("process: %w", err)
 	}

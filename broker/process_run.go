@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"runtime/debug"
 	"time"
+
+	"github.com/onceline/onceline/internal/receiveloop"
 )
 
 // processor is the state of one call of Process. It handles one batch at a time, and so needs
@@ -22,6 +24,7 @@ type processor struct {
 	toDeadLetter map[string]string // messages to dead-letter at their next delivery: messageKey to reason
 	failures     int               // consecutive failures
 	minPause     time.Duration     // the least pause before the next batch, set by Postpone
+	uncommitted  uncommitted
 }
 
 // errAgain ends a batch whose inputs will be retried. ErrorHook has already got the cause.
@@ -40,30 +43,39 @@ func (p *processor) run(ctx context.Context) error {
 		ds, err := p.nextBatch(ctx)
 		switch {
 		case len(ds) > 0:
+			p.uncommitted.begin(ds)
 			err = p.batch(life, ds)
 		case ctx.Err() != nil:
 			return nil
-		case err != nil && final(err):
+		case err != nil && receiveloop.IsPermanent(err):
 			return err
 		case err != nil:
-			p.o.ErrorHook(fmt.Errorf("process: %w", err))
+			p.report(err)
 			err = errAgain
 		default:
 			err = errAgain // pause after an empty result, to avoid a busy loop
 		}
 		switch {
 		case err == nil:
+			p.uncommitted.commit()
 			p.failures = 0
 			p.size = min(2*p.size, p.o.Batch)
 		case errors.Is(err, errAgain):
 			p.failures++
-			sleep(ctx, max(p.minPause, p.o.Backoff.pause(p.failures, p.o.Rand)), nil)
+			pause := max(p.minPause, p.o.Backoff.pause(p.failures, p.o.Rand))
+			p.uncommitted.retry(pause)
+			sleep(ctx, pause, nil)
 			p.minPause = 0
 		default:
 			return err
 		}
 	}
 	return nil
+}
+
+func (p *processor) report(err error) {
+	p.uncommitted.fail(err)
+	p.o.ErrorHook(fmt.Errorf("process: %w", err))
 }
 
 // nextBatch returns the kept batch, or receives a new one.
@@ -89,10 +101,10 @@ func (p *processor) batch(life context.Context, ds []Delivery) error {
 		} else {
 			p.nackAll(life, ds)
 		}
-		if errors.Is(err, ErrFenced) || final(err) || errors.Is(err, ErrUnknownOutcome) {
+		if errors.Is(err, ErrFenced) || receiveloop.IsPermanent(err) || errors.Is(err, ErrUnknownOutcome) {
 			return err
 		}
-		p.o.ErrorHook(fmt.Errorf("process: %w", err))
+		p.report(err)
 		return errAgain
 	}
 	in, failed, err := p.settleInputs(ctx, tx, ds)
@@ -103,7 +115,7 @@ func (p *processor) batch(life context.Context, ds []Delivery) error {
 		err = p.handle(ctx, tx, in)
 	}
 	if err != nil {
-		p.o.ErrorHook(fmt.Errorf("process: %w", err))
+		p.report(err)
 		return p.abort(life, tx)
 	}
 	return p.commit(ctx, life, tx, ds)
@@ -139,7 +151,7 @@ func (p *processor) settleInputs(ctx context.Context, tx Transaction, ds []Deliv
 			in = append(in, ds[i])
 		case o.State == Pending:
 		case o.State == LeaseLost:
-			p.o.ErrorHook(fmt.Errorf("process: %w", o.Err))
+			p.report(o.Err)
 		case ss[i].Action == DeadLetter:
 			// The message couldn't be dead-lettered, so the handler gets it again.
 			delete(p.toDeadLetter, messageKey(&ds[i]))
@@ -170,8 +182,8 @@ func (p *processor) abortAfterFailedSettle(life context.Context, tx Transaction,
 	}
 	err := p.abort(life, tx)
 	p.nackAll(life, refused)
-	p.o.ErrorHook(fmt.Errorf("process: %w", cause))
-	if final(ackErr) { // for example, the transactor is closed or on another connection
+	p.report(cause)
+	if receiveloop.IsPermanent(ackErr) { // for example, the transactor is closed or on another connection
 		return ackErr
 	}
 	return err
@@ -273,7 +285,7 @@ func (p *processor) abort(life context.Context, tx Transaction) error {
 	case errors.Is(err, ErrFenced):
 		return err
 	case err != nil:
-		p.o.ErrorHook(fmt.Errorf("process: %w", err))
+		p.report(err)
 	}
 	return errAgain // a failed abort is not fatal: the next Begin detects if x was fenced
 }
@@ -290,7 +302,7 @@ func (p *processor) nackAll(life context.Context, ds []Delivery) {
 		ss[i] = Settlement{Delivery: &ds[i], Action: Nack}
 	}
 	if err := p.r.Settle(ctx, ss); err != nil && !errors.Is(err, ErrLeaseLost) {
-		p.o.ErrorHook(fmt.Errorf("process: %w", err))
+		p.report(err)
 	}
 }
 
@@ -298,7 +310,7 @@ func (p *processor) nackAll(life context.Context, ds []Delivery) {
 func (p *processor) commit(ctx, life context.Context, tx Transaction, ds []Delivery) error {
 	o, err := tx.Commit(ctx)
 	for n := 1; (errors.Is(err, ErrUnknownOutcome) || n > 1 && passing(err)) && o.State == Unknown && p.x.Scope().Resolves; n++ {
-		p.o.ErrorHook(fmt.Errorf("process: %w", err))
+		p.report(err)
 		if !sleep(life, p.o.Backoff.pause(n, p.o.Rand), nil) {
 			return err
 		}
@@ -309,7 +321,7 @@ func (p *processor) commit(ctx, life context.Context, tx Transaction, ds []Deliv
 	switch {
 	case o.State == Confirmed:
 		if err != nil { // for example, an output was unroutable
-			p.o.ErrorHook(fmt.Errorf("process: %w", err))
+			p.report(err)
 		}
 		for i := range ds {
 			p.attempts.forget(&ds[i])
@@ -319,7 +331,7 @@ func (p *processor) commit(ctx, life context.Context, tx Transaction, ds []Deliv
 		}
 		return nil
 	case o.State == LeaseLost, errors.Is(err, ErrUnknownOutcome): // only uncommitted inputs are redelivered
-		p.o.ErrorHook(fmt.Errorf("process: %w", err))
+		p.report(err)
 		return errAgain
 	}
 	// The commit had no effect.
@@ -328,6 +340,6 @@ func (p *processor) commit(ctx, life context.Context, tx Transaction, ds []Deliv
 		// can't skip one. The oldest input is redelivered first, and can be committed alone.
 		p.size = 1
 	}
-	p.o.ErrorHook(fmt.Errorf("process: %w", err))
+	p.report(err)
 	return p.abort(life, tx)
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/onceline/onceline/internal/receiveloop"
 )
 
 // Receiver takes messages from one subscription and settles them.
@@ -210,13 +212,13 @@ func (d *Delivery) Stale() bool {
 		return false
 	}
 	var h interface{ Stale() bool } // a wrapper's handle exposes it through As
-	return provides(d.Handle, &h) && h != nil && h.Stale()
+	return receiveloop.Provides(d.Handle, &h) && h != nil && h.Stale()
 }
 
 // settled returns the action that has settled the delivery, if its handle knows of one.
 func (d *Delivery) settled() (Action, bool) {
 	var h interface{ Settled() (Action, bool) }
-	if d.Handle == nil || !provides(d.Handle, &h) || h == nil {
+	if d.Handle == nil || !receiveloop.Provides(d.Handle, &h) || h == nil {
 		return 0, false
 	}
 	return h.Settled()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/receiveloop"
 	"github.com/onceline/onceline/internal/sleep"
 )
 
@@ -108,7 +109,9 @@ func (l *Log) pause(ctx context.Context, n int) bool {
 // Log.MaxAttempts times, its message is dead-lettered, and then the position moves past it. A
 // crash between these two steps dead-letters the message twice. If an effect returns
 // broker.Postpone, it is retried after the requested delay, and the attempt isn't counted. An
-// attempt isn't counted either if the store was unavailable or busy.
+// attempt isn't counted either if the store was unavailable or busy. If a partition has messages
+// and applies none for a minute, Follow reports broker.ErrStalled in the receiver's health and to
+// Log.ErrorHook.
 //
 // Messages are acked once their effects are committed. The acks only keep the broker's own
 // offsets useful for monitoring. The stored position decides what is applied, so a failed ack
@@ -141,15 +144,7 @@ func Follow[T any](ctx context.Context, p *Position[T], log Log, effect func(ctx
 
 // endsFollow reports whether err is a permanent error of the broker.
 func endsFollow(err error) bool {
-	if errors.Is(err, errReopen) {
-		return false
-	}
-	for _, kind := range []error{broker.ErrClosed, broker.ErrNotFound, broker.ErrUnauthorized, broker.ErrInvalid, broker.ErrConflict, broker.ErrUnsupported} {
-		if errors.Is(err, kind) {
-			return true
-		}
-	}
-	return false
+	return !errors.Is(err, errReopen) && receiveloop.IsPermanent(err)
 }
 
 // errReopen means that Follow must close its receiver and open a new one.
@@ -184,7 +179,9 @@ func (f *follower[T]) session(ctx context.Context) (applied bool, err error) {
 		}
 		return false, fmt.Errorf("dedup: follow %s: %w", f.Topic, err)
 	}
-	defer broker.WatchErrors(s.r, func(err error) { f.ErrorHook(fmt.Errorf("dedup: follow %s: %w", f.Topic, err)) })()
+	report := func(err error) { f.ErrorHook(fmt.Errorf("dedup: follow %s: %w", f.Topic, err)) }
+	defer broker.WatchErrors(s.r, report)()
+	defer receiveloop.WatchStalls(s.r, receiveloop.StallAfter, s.oldestUnapplied, report)()
 	err = s.receive()
 	end(nil)
 	s.working.Wait()

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/receiveloop"
 	"github.com/onceline/onceline/internal/sleep"
 )
 
@@ -39,6 +41,8 @@ type assignment struct {
 	ended      bool  // a newer assignment has replaced this one
 	queue      [][]*broker.Delivery
 	busy       bool
+	progressed time.Time // when the partition became busy, or last applied a message
+	lastError  error     // the latest failure since then
 
 	// prev is the last known stored position. read is the last offset that was read, whatever
 	// its outcome. Every offset between them was read or doesn't exist. Only the partition's
@@ -88,7 +92,7 @@ func (s *followSession[T]) enqueue(part *assignment, ds []*broker.Delivery) {
 	s.inFlight += len(ds)
 	part.queue = append(part.queue, ds)
 	if !part.busy {
-		part.busy = true
+		part.busy, part.progressed, part.lastError = true, time.Now(), nil
 		s.working.Go(func() { s.runPartition(part) })
 	}
 }
@@ -122,6 +126,27 @@ func (s *followSession[T]) runPartition(part *assignment) {
 	}
 }
 
+// recordAttempt records whether an attempt to apply messages of part made progress, and its error.
+func (s *followSession[T]) recordAttempt(part *assignment, progressed bool, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if part.lastError = err; progressed {
+		part.progressed = time.Now()
+	}
+}
+
+// oldestUnapplied returns the busy partition that has made no progress for the longest time.
+func (s *followSession[T]) oldestUnapplied() (stall receiveloop.Stall) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for name, part := range s.parts {
+		if part.busy && (stall.Since.IsZero() || part.progressed.Before(stall.Since)) {
+			stall = receiveloop.Stall{Since: part.progressed, Reason: fmt.Sprintf("no message of partition %q has been applied", name), LastError: part.lastError}
+		}
+	}
+	return stall
+}
+
 func offsetOf(d *broker.Delivery) int64 { return int64(d.Position.Offset) }
 
 // apply applies messages with rising offsets, and reports whether the position now covers all
@@ -143,7 +168,8 @@ func (s *followSession[T]) apply(part *assignment, ds []*broker.Delivery) bool {
 			part.prev, err = AppliedFrom(s.work, s.p, part.at, part.prev, ds, offsetOf,
 				func(ctx context.Context, tx T, d *broker.Delivery) error { return s.effect(ctx, tx, d) })
 		}
-		if n := s.ackApplied(part, ds, buried); n > 0 {
+		n := s.ackApplied(part, ds, buried)
+		if s.recordAttempt(part, n > 0, err); n > 0 {
 			ds, failures, attempts = ds[n:], 0, 0
 		}
 		if err == nil {

@@ -69,6 +69,7 @@ func (r *run[T]) completeCheckpoint(ctx context.Context, rec *record, info Info)
 	r.base, r.counted, r.from = r.number, r.number, rec.next
 	r.number++
 	r.checkpoints++
+	r.waiting.Store(nil)
 	r.startInterval()
 	r.stats.input.Add(info.Input)
 	r.stats.output.Add(info.Output)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/internal/receiveloop"
 	"github.com/onceline/onceline/internal/sleep"
 )
 
@@ -51,6 +52,9 @@ type Pipeline[T any] struct {
 	running         atomic.Bool
 	counted         int64 // the last checkpoint that stats counts as complete
 	stats           counters
+	// waiting describes the oldest input that no checkpoint covers, also across restarts. It is nil
+	// if there is no such input.
+	waiting atomic.Pointer[receiveloop.Stall]
 }
 
 // Config holds the parts of a [Pipeline]. All fields but Options are required.
@@ -105,12 +109,16 @@ func New[T any](c Config[T]) (*Pipeline[T], error) {
 // [ErrBudget], [ErrCorrupt], [ErrSource], [dedup.ErrVerify], and settings that a broker
 // doesn't support.
 //
+// If input waits for a checkpoint for a minute beyond Options.Interval, Run reports
+// [broker.ErrStalled] in the health of its sources and to Options.ErrorHook.
+//
 // A second concurrent Run returns [broker.ErrConflict].
 func (p *Pipeline[T]) Run(ctx context.Context) error {
 	if !p.running.CompareAndSwap(false, true) {
 		return broker.Errorf(broker.ErrConflict, nil, "pipeline %s is already running", p.name)
 	}
 	defer p.running.Store(false)
+	defer p.waiting.Store(nil)
 	if err := p.sink.Check(p.o.requiredTimeout()); err != nil {
 		return fmt.Errorf("pipeline %s: %w", p.name, err)
 	}

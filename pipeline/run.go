@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/receiveloop"
 	"github.com/onceline/onceline/internal/sleep"
 )
 
@@ -132,6 +133,7 @@ func (r *run[T]) tick(ctx context.Context) error {
 		return r.checkpoint(ctx)
 	}
 	r.due = time.Now().Add(r.o.Interval)
+	r.waiting.Store(nil) // a restart may have completed the checkpoint that had failed
 	return r.markCommitted(ctx)
 }
 
@@ -183,6 +185,7 @@ func (r *run[T]) processBatch(ctx, work context.Context, b *batch) error {
 		}
 		if r.input == 0 {
 			r.opened = time.Now()
+			r.waiting.CompareAndSwap(nil, &receiveloop.Stall{Since: r.opened, Reason: fmt.Sprintf("no checkpoint covers message %q and the input after it", d.ID)})
 		}
 		r.input++
 		if err := r.process(work, b.source, d); err != nil {

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/receiveloop"
 	"github.com/onceline/onceline/internal/sleep"
 )
 
@@ -101,11 +102,20 @@ type batch struct {
 	err        error
 }
 
+// oldestInput returns since when input has waited for a checkpoint.
+func (p *Pipeline[T]) oldestInput() (s receiveloop.Stall) {
+	if waiting := p.waiting.Load(); waiting != nil {
+		return *waiting
+	}
+	return s
+}
+
 // feed sends a receiver's batches to the processing goroutine, one at a time, until ctx
 // ends or the receiver fails.
 func (p *Pipeline[T]) feed(ctx context.Context, s *Source, r broker.Receiver, to chan<- batch) {
 	report := func(err error) { p.o.ErrorHook(fmt.Errorf("pipeline %s: source %s: %w", p.name, s.Name, err)) }
 	defer broker.WatchErrors(r, report)()
+	defer receiveloop.WatchStalls(r, p.o.Interval+receiveloop.StallAfter, p.oldestInput, report)()
 	size := s.Batch
 	if size <= 0 {
 		size = 500

@@ -20,7 +20,6 @@ type Monitor struct {
 	mu       sync.Mutex
 	health   broker.Health
 	expires  time.Time // when health.Err expires; if zero, only ReportContact clears it
-	unready  bool      // health.Stall also counts as health.Err
 	logged   time.Time
 	watchers map[*watcher]struct{}
 	parent   *Monitor // the connection's monitor
@@ -152,18 +151,13 @@ func (m *Monitor) snapshot() broker.Health {
 	if !m.expires.IsZero() && !time.Now().Before(m.expires) {
 		h.Err = nil
 	}
-	if h.Err == nil && m.unready {
-		h.Err = h.Stall
-	}
 	return h
 }
 
-func (m *Monitor) setStall(err error, unready bool) {
+func (m *Monitor) setStall(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.health.Stall, m.unready = err, unready; unready {
-		m.health.LastError, m.health.LastErrorAt = err, time.Now()
-	}
+	m.health.Stall = err
 }
 
 func (m *Monitor) watch(w *watcher) (stop func()) {

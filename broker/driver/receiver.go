@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 
 	"github.com/onceline/onceline/broker"
-	"github.com/onceline/onceline/broker/internal/link"
 	"github.com/onceline/onceline/internal/origin"
+	"github.com/onceline/onceline/internal/receiveloop"
 )
 
 // receiver implements [broker.Receiver] by wrapping an adapter's Receiver.
@@ -39,7 +39,7 @@ func (r *receiver) Receive(ctx context.Context, max int) ([]broker.Delivery, err
 	if max < 0 || max == 0 && !r.streaming.Load() {
 		return nil, broker.Errorf(broker.ErrInvalid, nil, "receive from %s: max is %d, want at least 1", r.name, max)
 	}
-	if attach, ok := ctx.Value(link.AttachKey{}).(func() int); ok {
+	if attach, ok := ctx.Value(receiveloop.AttachKey{}).(func() int); ok {
 		max = min(max, attach())
 	}
 	if !r.busy.CompareAndSwap(false, true) {
@@ -248,7 +248,7 @@ func (r *receiver) As(target any) bool {
 		*l = r.limits()
 		return true
 	}
-	if l, ok := target.(*link.Receiver); ok && l != nil {
+	if l, ok := target.(*receiveloop.Receiver); ok && l != nil {
 		*l = consumeLink{r}
 		return true
 	}
@@ -267,7 +267,7 @@ func (r *receiver) Streamer() broker.Streamer {
 	return streamer{r}
 }
 
-// consumeLink implements [link.Receiver].
+// consumeLink implements [receiveloop.Receiver].
 type consumeLink struct{ r *receiver }
 
 func (l consumeLink) Describe() string {
@@ -280,7 +280,7 @@ func (l consumeLink) Describe() string {
 	return "subscription " + l.r.name
 }
 
-func (l consumeLink) SetStall(err error, unready bool) { l.r.monitor.setStall(err, unready) }
+func (l consumeLink) SetStall(err error) { l.r.monitor.setStall(err) }
 
 func (r *receiver) Close(ctx context.Context) error {
 	if r.closing.Swap(true) {

@@ -1,0 +1,27 @@
+// Package receiveloop has the parts that the receive loops share: those of broker.Consume,
+// broker.Process, dedup.Follow, bridges and pipelines. Package broker imports it, so it can't
+// name that package's types.
+package receiveloop
+
+// Receiver is the part of a driver's receiver that only the receive loops use. The receiver's As
+// method provides it, also through wrappers.
+type Receiver interface {
+	// Describe returns the topic and the group or subscription, for use in errors.
+	Describe() string
+	// SetStall sets broker.Health.Stall. A nil err clears it.
+	SetStall(err error)
+}
+
+// AttachKey is the context key under which Consume passes a func() int to Receive. Package
+// driver calls that function, and requests no more deliveries than it returns. From the call,
+// Consume learns that its receiver is backed by package driver and is not a test double, so
+// that calling As is safe.
+type AttachKey struct{}
+
+// Provides calls of.As(target), and returns false if that panics. A test double often embeds a
+// nil Receiver for the methods that it doesn't need, and the loops must work with such a
+// receiver.
+func Provides(of interface{ As(target any) bool }, target any) (ok bool) {
+	defer func() { ok = recover() == nil && ok }()
+	return of.As(target)
+}
