@@ -72,6 +72,31 @@ func TestFailingTenantDoesNotDelayOthers(t *testing.T) {
 	}
 }
 
+// Each burst looks like an outage until the next healthy message arrives.
+func TestBurstsOfBadMessagesAreDeadLetteredOnTime(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		r := newRig(t, broker.Entity{MaxDeliveries: 20, DeadLetter: "dead"})
+		o := recommended
+		o.ErrorHook = func(error) {}
+		defer r.consume(func(_ context.Context, d *broker.Delivery) error {
+			if time.Sleep(10 * time.Millisecond); strings.HasPrefix(d.ID, "bad") {
+				return errDown
+			}
+			return nil
+		}, o)()
+		for round := range 20 * 12 {
+			if round%12 == 0 {
+				r.send(fmt.Sprint("bad", round), 20, noKey)
+			}
+			r.send(fmt.Sprint("good", round), 2, noKey)
+			time.Sleep(5 * time.Second)
+		}
+		if n := r.rcv.actions("DeadLetter"); n != 7*20 { // the ten attempts of seven bursts have passed
+			t.Errorf("%d dead letters after 20 minutes", n)
+		}
+	})
+}
+
 // The key's backlog fills the room, and replicas share the messages that are returned.
 func TestBadMessageDoesNotTakeItsKeyToTheDeadLetterQueue(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {

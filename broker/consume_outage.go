@@ -10,9 +10,10 @@ const (
 	maxProbePause = 30 * time.Second
 )
 
-// outage tracks whether every handler is failing. During an outage, failures don't count, and
-// only one retry, called a probe, runs after each pause. First attempts are never delayed, so
-// mistaking a run of bad messages for an outage costs healthy messages nothing.
+// outage tracks whether every handler is failing. During an outage, failed messages are
+// parked, and only one retry, called a probe, runs after each pause. A failed probe doesn't count.
+// First attempts are never delayed, so mistaking a run of bad messages for an outage costs
+// healthy messages nothing.
 //
 // The first success ends the outage. That can be a mistake, because a duplicate can succeed
 // while a dependency is down. So until several handlers have succeeded, any failures in a row

@@ -111,7 +111,9 @@ func (c *consumer) failLocked(call handlerCall, err error, now time.Time) (attem
 	switch {
 	case sharedBatch:
 		t.batchLimit = max(call.failedBatch/batchShrink, 1)
-	case first || !inOutage: // the first failure counts even in an outage, so bad messages get no extra attempt
+	// In an outage, the failure that parks a message still counts. Otherwise bad messages would
+	// get an extra attempt whenever several of them are redelivered together.
+	case first || !inOutage || !call.retry && !c.window.parkingFull(&c.tasks):
 		change.failures = 1
 	}
 	h := c.attempts.update(&t.d, change)

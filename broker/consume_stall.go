@@ -100,7 +100,7 @@ func (c *consumer) stallReasonLocked(idle time.Duration) (reason string, known b
 	allHung := hung && f.byState[running] == len(workers)
 	switch {
 	case !allHung && c.outage.active():
-		return fmt.Sprintf("every handler fails or postpones, which suggests an outage; retries are paced, and failures don't count, for up to %s (MaxOutage)", c.opts.MaxOutage), false
+		return fmt.Sprintf("every handler fails or postpones, which suggests an outage; retries are paced, and no failed message is dead-lettered, for up to %s (MaxOutage)", c.opts.MaxOutage), false
 	case !allHung && f.len > 0 && c.capacityLocked() == 0 && (long || c.window.parkingFull(f) && idle >= expected):
 		return fmt.Sprintf("the prefetch limit is reached with %s, the oldest being %q (%d running, %d waiting for a retry or behind one, %d being settled)",
 			amount(f.len, "message"), f.oldest.d.ID, f.byState[running], f.parked, f.byState[finished]+f.byState[settling]), false
