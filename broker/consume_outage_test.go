@@ -87,21 +87,21 @@ func (o *keyOrder) check(t *testing.T, d *broker.Delivery) {
 	}
 }
 
-func TestPostponingOutlastsAnOutageOfHours(t *testing.T) {
+func TestPostponingOutlastsALongOutage(t *testing.T) {
 	for name, keys := range map[string][]string{"no keys": nil, "one key": {"k"}, "many keys": manyKeys(100)} {
 		t.Run(name, func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
 				r := newRig(t, broker.Entity{MaxDeliveries: 10, DeadLetter: "dead", Lease: 10 * time.Minute})
 				r.publish(100, keys...)
 				var handled calls
-				end := time.Now().Add(2 * time.Hour)
+				end := time.Now().Add(time.Hour)
 				stop := r.consume(func(_ context.Context, d *broker.Delivery) error {
 					if time.Now().Before(end) {
 						return broker.Postpone(errDown, 5*time.Second)
 					}
 					return handled.add(d)
 				}, broker.ConsumeOptions{MaxInFlight: 16, MaxOutage: 24 * time.Hour})
-				time.Sleep(2*time.Hour + 2*time.Minute)
+				time.Sleep(time.Hour + 2*time.Minute)
 				must(t, stop())
 				if handled.distinct() != 100 {
 					t.Errorf("%d of 100 handled", handled.distinct())

@@ -116,8 +116,8 @@ func (r *rig) consume(h broker.Handler, o broker.ConsumeOptions) (stop func() er
 	if o.ErrorHook == nil {
 		o.ErrorHook = r.hook
 	}
-	done := make(chan error, 1)
-	go func() { done <- broker.Consume(ctx, r.rcv, h, o) }()
+	done, rcv := make(chan error, 1), r.rcv
+	go func() { done <- broker.Consume(ctx, rcv, h, o) }()
 	return func() error {
 		cancel()
 		return <-done
