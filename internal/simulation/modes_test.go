@@ -29,6 +29,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/boundary"
 	sim "github.com/onceline/onceline/internal/simulation"
+	"github.com/onceline/onceline/internal/testnet"
 	"github.com/onceline/onceline/localstack"
 	"github.com/onceline/onceline/localstack/fault"
 	"github.com/onceline/onceline/localstack/memnet"
@@ -222,7 +223,7 @@ func startServiceBus(query string) starter {
 		if err != nil {
 			return nil, err
 		}
-		return servicebus.Dial(ctx, e.URL()+query, servicebus.Dialer(connect), servicebus.AdminClient(client))
+		return servicebus.Dial(ctx, testnet.WithKey(e.URL())+query, servicebus.Dialer(connect), servicebus.AdminClient(client))
 	})
 }
 
