@@ -9,7 +9,6 @@ import (
 	"github.com/onceline/onceline/adapters/nats"
 	"github.com/onceline/onceline/adapters/rabbitmq"
 	"github.com/onceline/onceline/broker"
-	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/conformance"
 	"github.com/onceline/onceline/internal/bubbletest"
 	"github.com/onceline/onceline/localstack"
@@ -53,11 +52,10 @@ func TestConformanceInVirtualTime(t *testing.T) {
 	for name, c := range map[string]struct {
 		target  conformance.Target
 		start   virtualStarter
-		answers int            // the minimum; claims that need a process to kill or freeze get no answer
-		skip    boundary.Claim // needs such a process too, but gets a wrong answer without it
+		answers int // the minimum; claims that need a process to kill or freeze get no answer
 	}{
-		"nats":            {natsTarget("nats"), startVirtualNATS, 90, ""},
-		"rabbitmq-stream": {rabbitMQStreamTarget(), startVirtualOlderStreams, 80, boundary.SettleStaleBeforeRedelivery},
+		"nats":            {natsTarget("nats"), startVirtualNATS, 90},
+		"rabbitmq-stream": {rabbitMQStreamTarget(), startVirtualOlderStreams, 80},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
@@ -69,7 +67,7 @@ func TestConformanceInVirtualTime(t *testing.T) {
 					t.Fatal(err)
 				}
 				for _, f := range r.Targets[0].Findings {
-					if f.Verdict.Fails() && f.Claim != string(c.skip) {
+					if f.Verdict.Fails() {
 						t.Errorf("%s: %s: declared %s, observed %s: %s", f.Claim, f.Verdict.Words(), f.Declared, f.Observed, f.Reason)
 					}
 				}
