@@ -42,11 +42,11 @@ func nearLimit(attempt, limit int) bool {
 	return limit > 0 && attempt >= max(2, min(limit/2+1, limit-2))
 }
 
-// suspicious reports whether delivery number attempt may be the result of repeated crashes. With
-// a limit below five, isolation would have to begin at the second delivery, which every restart
-// causes.
+// suspicious reports whether delivery number attempt may be the result of repeated crashes. A
+// second delivery never is, because every restart causes some. Isolation needs two deliveries
+// after that, so it needs a limit of at least four.
 func suspicious(attempt, limit int) bool {
-	return limit >= 5 && (attempt >= 4 || nearLimit(attempt, limit))
+	return limit >= 4 && (attempt >= 4 || attempt == 3 && nearLimit(attempt, limit))
 }
 
 // isolation keeps a message that crashes the process from taking others to the dead-letter

@@ -52,7 +52,7 @@ func (r *rig) consumeUntilCrash(requeue bool, handled *calls, culprits ...string
 }
 
 func TestCrashDeadLettersOnlyTheCulprit(t *testing.T) {
-	for _, limit := range []int{5, 10} {
+	for _, limit := range []int{4, 5, 10} {
 		for _, requeue := range []bool{false, true} {
 			for _, culprit := range []string{"003", "500", "2000"} {
 				t.Run(fmt.Sprintf("limit %d, requeue %v, %s", limit, requeue, culprit), func(t *testing.T) {
