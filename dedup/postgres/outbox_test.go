@@ -62,7 +62,7 @@ func TestOutboxModes(t *testing.T) {
 				var clock ahead
 				s, _ := open(t, p, postgres.Options{Now: clock.now})
 				return storetest.OutboxSetup[pgx.Tx]{Driver: s, Forward: clock.forward}
-			}, "Sent", "Order", "Parked", "Held", "RelayGone", "Inspect")
+			}, "Sent", "Order", "Parked", "Held", "RelayGone", "Inspect", "SharedCheck", "SetAside")
 		})
 	}
 }

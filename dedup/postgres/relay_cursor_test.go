@@ -268,7 +268,7 @@ func TestOutboxWithoutIndex(t *testing.T) {
 	storetest.RunOutbox(t, func(t *testing.T) storetest.OutboxSetup[pgx.Tx] {
 		var clock ahead
 		return storetest.OutboxSetup[pgx.Tx]{Driver: version3(t, postgres.Options{Now: clock.now}), Forward: clock.forward}
-	}, "Order", "Parked", "Held", "RelayGone", "Delayed")
+	}, "Order", "Parked", "Held", "RelayGone", "Delayed", "SharedCheck", "SetAside")
 
 	s := version3(t, postgres.Options{})
 	migrateTo := func(want int) {

@@ -48,6 +48,7 @@ func RunOutbox[T any](t *testing.T, setup func(t *testing.T) OutboxSetup[T], onl
 		{"SetAside", outboxSetAside[T]},
 		{"SetAsideBehindRetry", outboxSetAsideBehindRetry[T]},
 		{"LateResults", outboxLateResults[T]},
+		{"SharedCheck", outboxSharedCheck[T]},
 		{"AllTopics", outboxAllTopics[T]},
 		{"Inspect", outboxInspect[T]},
 	} {

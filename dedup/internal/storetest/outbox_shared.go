@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/dedup/internal/relayhub"
 )
 
 // waitFor fails the test unless condition becomes true.
@@ -86,6 +88,48 @@ func outboxLateResults[T any](t *testing.T, s OutboxSetup[T]) {
 		t.Errorf("sent %q with %d copies", to.got(), to.copies)
 	}
 	backlog(t, s, "orders", dedup.OutboxBacklog{Held: 1, Parked: 1})
+}
+
+// outboxSharedCheck tests the queries that wake relays. If the check failed, the search would hide
+// that from the other tests.
+func outboxSharedCheck[T any](t *testing.T, s OutboxSetup[T]) {
+	store := relayhub.Of(s.Driver).Store()
+	add(t, s.Driver, "old", "a")
+	start, err := store.HighestSeq(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	sums := func() map[string]int64 {
+		recent, err := store.RecentRows(t.Context(), start)
+		sums := map[string]int64{}
+		for _, r := range recent {
+			if sums[r.Topic] = r.Sum; r.Highest <= start {
+				t.Errorf("%+v is not above %d", r, start)
+			}
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return sums
+	}
+	if got := sums(); len(got) > 0 {
+		t.Errorf("without new rows: %v", got)
+	}
+	if err := addMessages(t, s.Driver, broker.Message{NotBefore: time.Now().Add(time.Hour)}); err != nil {
+		t.Fatal(err)
+	}
+	add(t, s.Driver, "new", "b")
+	one := sums()
+	add(t, s.Driver, "new", "c")
+	if two := sums(); len(one) != 2 || one["orders"] != 0 || one["new"] == 0 || two["new"] == one["new"] {
+		t.Errorf("checksums %v, and after another row %v", one, two)
+	}
+	for waiting, want := range map[bool][]string{false: {"new", "old"}, true: {"new", "old", "orders"}} {
+		topics, err := store.DueTopics(t.Context(), waiting)
+		if slices.Sort(topics); err != nil || !slices.Equal(topics, want) {
+			t.Errorf("due topics %q, want %q: %v", topics, want, err)
+		}
+	}
 }
 
 // openerFunc is a [dedup.PublisherOpener].
