@@ -187,13 +187,22 @@ func (x *relayRun) finishLate(t *turn) {
 			l.untried[late] = began
 		}
 	})
+	overdue := 0
+	setOverdue := func() {
+		overdue = 1
+		change(func(l *lateTurns) { l.overdue++ })
+	}
+	var slow <-chan time.Time
+	if left := longPatience - time.Since(began); left > 0 {
+		slow = time.After(left)
+	} else {
+		setOverdue() // before the worker's next turn
+	}
 	x.running.Go(func() {
-		slow, overdue := time.After(longPatience-time.Since(began)), 0
 		for left := len(calls); left > 0; {
 			select {
 			case <-slow:
-				overdue = 1
-				change(func(l *lateTurns) { l.overdue++ })
+				setOverdue()
 				x.wake()
 			case c := <-returned:
 				done := []*publishCall{c}

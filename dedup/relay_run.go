@@ -67,6 +67,7 @@ type relayRun struct {
 
 	mu      sync.Mutex
 	workers int
+	queued  int         // workers that wait for a connection
 	woken   uint64      // counts the calls of wake
 	lane    int         // where the next turn begins its search
 	alarm   *time.Timer // calls wake at alarmAt
@@ -74,14 +75,29 @@ type relayRun struct {
 	late    lateTurns
 }
 
-// wake starts a worker, or makes the running workers read the outbox once more.
+// wake starts a worker, or makes the running workers read the outbox once more. A worker that waits
+// for a connection has yet to read it, so no other is started then.
 func (x *relayRun) wake() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.woken++; x.workers < x.r.o.Workers {
+	if x.woken++; x.workers < x.r.o.Workers && x.queued == 0 {
 		x.workers++
 		x.start(x.work)
 	}
+}
+
+// enqueue records that a worker waits for a connection. The worker calls dequeue when the wait is
+// over, and gets the number of calls of wake that its turn will serve.
+func (x *relayRun) enqueue() (dequeue func() uint64) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.queued++
+	return sync.OnceValue(func() uint64 {
+		x.mu.Lock()
+		defer x.mu.Unlock()
+		x.queued--
+		return x.woken
+	})
 }
 
 // wakeAfter calls wake within d.
@@ -110,7 +126,7 @@ func (x *relayRun) work() {
 		x.mu.Lock()
 		woken := x.woken
 		x.mu.Unlock()
-		if more := x.ctx.Err() == nil && x.step(&storeFailures); !more && x.leave(woken) {
+		if more := x.ctx.Err() == nil && x.step(&storeFailures, &woken); !more && x.leave(woken) {
 			return
 		}
 	}
@@ -130,7 +146,8 @@ func (x *relayRun) leave(woken uint64) bool {
 }
 
 // step runs one turn, and pauses after a failure. It reports whether another turn should follow.
-func (x *relayRun) step(storeFailures *int) bool {
+// It raises woken to include the calls of wake that the turn has served.
+func (x *relayRun) step(storeFailures *int, woken *uint64) bool {
 	r := x.r
 	if err := r.connect(x.ctx); err != nil {
 		if errors.Is(err, broker.ErrClosed) && x.ctx.Err() == nil {
@@ -150,7 +167,7 @@ func (x *relayRun) step(storeFailures *int) bool {
 	x.mu.Unlock()
 	began := time.Now()
 	t := r.turn(x.ctx, x.hard, first, x)
-	if t.err == nil {
+	if *woken = max(*woken, t.woken); t.err == nil {
 		*storeFailures = 0
 	}
 	if t.soon > 0 {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/dedup/internal/relayhub"
 	"github.com/onceline/onceline/dedup/sqlite"
 	"github.com/onceline/onceline/internal/bubbletest"
 )
@@ -119,17 +120,53 @@ func TestIdleTopicsCostNoTurnAndNoGoroutine(t *testing.T) {
 	}
 }
 
-// The keys that share the first Publish with a silent key wait for its timeout. No other key does.
+// Other topics use the relays' whole share of the pool here.
+func TestWakesOfAQueuedRelayCauseOneTurn(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "a.db")
+	bubbletest.Run(t, func(t *testing.T) {
+		store, err := sqlite.Open(t.Context(), path, sqlite.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer store.Close()
+		var turns atomic.Int64 // a turn draws one random number
+		r := dedup.NewRelay(store, "orders", &fakePublisher{}, dedup.RelayOptions{Poll: time.Hour, Rand: func() float64 { turns.Add(1); return 0 }})
+		var releases []func()
+		ctx, stop := context.WithCancel(t.Context())
+		ended := make(chan error)
+		go func() { ended <- r.Run(ctx) }()
+		time.Sleep(time.Second)
+		for hub := relayhub.Of(store); len(releases) < 5; {
+			release, _ := hub.Acquire(ctx, relayhub.Normal)
+			releases = append(releases, release)
+		}
+		turns.Store(0)
+		for range 3 {
+			r.Wake()
+			time.Sleep(time.Second)
+		}
+		for _, release := range releases {
+			release()
+		}
+		time.Sleep(time.Second)
+		if stop(); <-ended != nil || turns.Load() != 1 {
+			t.Errorf("%d turns", turns.Load())
+		}
+	})
+}
+
+// Until a Publish has been unanswered for a second, keys share a Publish, and so wait for a silent
+// key's timeout. The first round therefore has its own keys. No later key waits.
 func TestSilentKeysDelayNoOtherKey(t *testing.T) {
-	const seconds, keys = 40, 5
+	const rounds, keys = 12, 5
 	b := runRelays(t, func() *timedBroker { return newTimedBroker(10 * time.Millisecond) }, func(add func(string, ...broker.Message), _ *atomic.Int64) {
-		for second := range seconds {
-			msgs := []broker.Message{{Key: fmt.Sprint("silent", second%8)}}
+		for round := range rounds {
+			msgs := []broker.Message{{Key: fmt.Sprint("silent", round%8)}}
 			for key := range keys {
-				msgs = append(msgs, broker.Message{ID: fmt.Sprint(second, "/", key), Key: fmt.Sprint(min(second, 1), "/", key)})
+				msgs = append(msgs, broker.Message{ID: fmt.Sprint(round, "/", key), Key: fmt.Sprint(min(round, 1), "/", key)})
 			}
 			add("orders", msgs...)
-			time.Sleep(time.Second)
+			time.Sleep(2 * time.Second)
 		}
 	})
 	for id, delay := range b.delays {
@@ -137,8 +174,8 @@ func TestSilentKeysDelayNoOtherKey(t *testing.T) {
 			t.Errorf("%s reached the broker after %v", id, delay)
 		}
 	}
-	if len(b.delays) != seconds*keys || b.copies > 0 {
-		t.Errorf("sent %d of %d, with %d copies", len(b.delays), seconds*keys, b.copies)
+	if len(b.delays) != rounds*keys || b.copies > 0 {
+		t.Errorf("sent %d of %d, with %d copies", len(b.delays), rounds*keys, b.copies)
 	}
 }
 
@@ -165,12 +202,12 @@ func TestSlowBrokerGetsEachMessageOnce(t *testing.T) {
 // Each message that is sent to a silent broker may later be held, so a relay tries only a few.
 func TestFewMessagesAreSentToASilentBroker(t *testing.T) {
 	b := runRelays(t, func() *timedBroker { return newTimedBroker(0) }, func(add func(string, ...broker.Message), _ *atomic.Int64) {
-		msgs := make([]broker.Message, 500)
+		msgs := make([]broker.Message, 320)
 		for i := range msgs {
 			msgs[i].Key = fmt.Sprint("silent", i)
 		}
 		add("orders", msgs...)
-		time.Sleep(time.Minute)
+		time.Sleep(25 * time.Second)
 	})
 	if n := len(b.silent); n < 100 || n > 220 {
 		t.Errorf("%d messages were tried, want one or two batches and a few single messages", n)

@@ -20,6 +20,7 @@ type turn struct {
 	r       *Relay
 	run     *relayRun // nil in Drain
 	take    OutboxTurn
+	woken   uint64          // see [relayRun.enqueue]
 	failing bool            // the broker seemed to accept nothing when the turn began
 	ctx     context.Context // ends when no further wave is to be sent
 	hard    context.Context // cancels the Publish in progress
@@ -74,7 +75,15 @@ func (r *Relay) turn(ctx, hard context.Context, first int, run *relayRun) *turn 
 		t.take.Lanes, t.take.Bound, t.take.Owner = OutboxLanes, r.o.PublishTimeout+settleTimeout, r.tx.term
 	}
 	if t.err == nil && t.closed == nil && !t.broken {
-		err := r.withConnection(ctx, priority, func() error { return t.relayRows(length) })
+		dequeue := func() uint64 { return 0 }
+		if run != nil && !t.failing { // a failing turn may wait for long
+			dequeue = run.enqueue()
+		}
+		err := r.withConnection(ctx, priority, func() error {
+			t.woken = dequeue()
+			return t.relayRows(length)
+		})
+		dequeue()
 		t.err = errors.Join(t.err, err)
 	}
 	t.judgeBroker(t.began)

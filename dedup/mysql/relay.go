@@ -306,9 +306,9 @@ func (t *outboxTurn) idleTimeoutSQL() []string {
 	case t.o.IdleTimeout < 0:
 		return nil
 	case t.mariadb:
-		return []string{fmt.Sprintf("SET SESSION idle_write_transaction_timeout = %d, idle_transaction_timeout = %[1]d", seconds)}
+		return []string{fmt.Sprintf("SET SESSION idle_write_transaction_timeout = %d, idle_transaction_timeout = %[1]d, net_write_timeout = %[1]d", seconds)}
 	}
-	return []string{fmt.Sprintf("SET SESSION wait_timeout = %d", seconds)}
+	return []string{fmt.Sprintf("SET SESSION wait_timeout = %d, net_write_timeout = %[1]d", seconds)}
 }
 
 // nextRows returns the oldest rows of the locked lanes that may be sent, in order and within the

@@ -153,9 +153,6 @@ type TakeTurn func(context.Context, dedup.OutboxTurn, func([]dedup.OutboxRow) []
 // repeated. While the broker is failing, the relay uses such turns to try one lane at a time.
 func (x *Outbox) Relay(ctx context.Context, turn dedup.OutboxTurn, send func([]dedup.OutboxRow) []dedup.OutboxFate, take TakeTurn) (int, error) {
 	state := x.state(turn.Topic)
-	if err := x.restoreIfDue(ctx, state, turn); err != nil {
-		return 0, err
-	}
 	var read [dedup.OutboxLanes]bool
 	var heads []int64
 	bytes := 0
@@ -174,6 +171,12 @@ func (x *Outbox) Relay(ctx context.Context, turn dedup.OutboxTurn, send func([]d
 	if err == nil && n == 0 && len(lanes) == turn.Lanes && turn.Lanes > 1 && turn.Lanes < dedup.OutboxLanes {
 		turn.Lanes = dedup.OutboxLanes
 		n, lanes, err = take(ctx, turn, observe)
+	}
+	if err == nil {
+		var restored bool
+		if restored, err = x.restoreIfDue(ctx, state, turn); restored && n == 0 {
+			n, lanes, err = take(ctx, turn, observe)
+		}
 	}
 	if err == nil && len(heads) > 0 {
 		_, err = x.restore(ctx, turn.Topic, turn.Pass, heads)

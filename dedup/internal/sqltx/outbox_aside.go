@@ -109,7 +109,7 @@ func (x *Outbox) setAside(ctx context.Context, state *asideState, turn dedup.Out
 
 // restoreIfDue periodically restores the rows of a topic that nothing blocks. That reads all rows
 // that are set aside, so a slow search is repeated less often.
-func (x *Outbox) restoreIfDue(ctx context.Context, state *asideState, turn dedup.OutboxTurn) error {
+func (x *Outbox) restoreIfDue(ctx context.Context, state *asideState, turn dedup.OutboxTurn) (restored bool, err error) {
 	now, began := x.Now(), time.Now()
 	state.mu.Lock()
 	due := !now.Before(state.restoreAt) || turn.Pass && !state.pass
@@ -118,7 +118,7 @@ func (x *Outbox) restoreIfDue(ctx context.Context, state *asideState, turn dedup
 	}
 	state.mu.Unlock()
 	if !due {
-		return nil
+		return false, nil
 	}
 	keys, err := x.restore(ctx, turn.Topic, turn.Pass, nil)
 	state.mu.Lock()
@@ -126,7 +126,7 @@ func (x *Outbox) restoreIfDue(ctx context.Context, state *asideState, turn dedup
 	if err == nil && keys == 0 {
 		state.restoreAt = now.Add(min(max(restoreInterval, 100*time.Since(began)), 10*restoreInterval))
 	}
-	return err
+	return keys > 0 && err == nil, err
 }
 
 // Restore restores the rows of a topic that nothing blocks any more. A store calls it after an
