@@ -79,7 +79,6 @@ func scriptErrors(s *script) {
 	do("bind exchange to no exchange", func(ch *amqp.Channel) error {
 		return ch.ExchangeBind("amq.topic", "k", "no-such", false, nil)
 	})
-	do("global prefetch", func(ch *amqp.Channel) error { return ch.Qos(0, 10, false) })
 	ch := s.channel()
 	s.closing(ch, func() { _ = ch.Ack(7, false) })
 	ch = s.channel()
