@@ -110,7 +110,7 @@ func (c *consumer) failLocked(call handlerCall, err error, now time.Time) (attem
 	var change history
 	switch {
 	case sharedBatch:
-		t.batchLimit = max(call.failedBatch/batchShrink, 1)
+		t.batchLimit, t.regrouped = max(call.failedBatch/batchShrink, 1), true
 	// In an outage, the failure that parks a message still counts. Otherwise bad messages would
 	// get an extra attempt whenever several of them are redelivered together.
 	case first || !inOutage || !call.retry && !c.window.parkingFull(&c.tasks):

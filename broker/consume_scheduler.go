@@ -12,7 +12,7 @@ type scheduler struct {
 	lastOfKey map[string]*task
 
 	// Each ready task is in exactly one of the following three queues.
-	fresh     taskQueue // not started yet
+	fresh     taskQueue // not started yet, or regrouped
 	retries   taskQueue // started before, and the retry delay has passed
 	isolation isolation // not started yet, and suspected of crashing the process
 
@@ -45,6 +45,8 @@ func (s *scheduler) add(t *task) bool {
 func (s *scheduler) makeReady(t *task) {
 	s.tasks.setState(t, ready)
 	switch {
+	case t.regrouped:
+		s.fresh.push(t)
 	case t.started:
 		s.retries.push(t)
 	case t.suspect:

@@ -59,6 +59,7 @@ type task struct {
 	worker       *worker // set while running
 
 	started    bool   // a handler has been called for this delivery
+	regrouped  bool   // its last call was in a batch that failed as a whole; the next counts as a first attempt
 	parked     bool   // it waits for a retry or a delayed nack; see inFlight.parked
 	suspect    bool   // its message may have crashed the process; see isolation
 	strict     bool   // a suspect on one of its last two deliveries

@@ -121,7 +121,7 @@ func (c *consumer) nextTaskLocked() *task {
 	}
 	paced := c.outage.active() && time.Now().Before(c.outage.nextProbe)
 	t := c.queue.pop(!paced)
-	if t != nil && t.started && c.outage.active() {
+	if t != nil && t.started && !t.regrouped && c.outage.active() {
 		c.outage.scheduleProbe(time.Now())
 	}
 	if c.outage.active() && c.queue.retries.len > 0 {
@@ -172,7 +172,7 @@ func (c *consumer) abandonLocked(t *task) {
 // beginCallLocked makes t the worker's task, and returns the handler's context.
 func (w *worker) beginCallLocked(t *task) context.Context {
 	w.call = handlerCall{task: t, retry: t.started, inOutage: w.outage.active(), afterOutageBegan: w.outage.doubts > 0}
-	t.started, t.worker = true, w
+	t.started, t.regrouped, t.worker = true, false, w
 	w.tasks.setState(t, running)
 	w.window.parallel = max(w.window.parallel, w.tasks.byState[running])
 	if w.limits.CumulativeAcks {
