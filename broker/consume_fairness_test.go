@@ -250,3 +250,26 @@ func TestHealthyMessagesOfAFailedBatchAreNotPaced(t *testing.T) {
 		must(t, stop())
 	})
 }
+
+// The burst fills the room before any healthy message is fetched, so it looks like an outage. The
+// subscription keeps the order of a nacked key, so there is no reason to wait for MaxOutage.
+func TestBurstOfBadKeysDoesNotBlockAnOrderedSubscription(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		r := newRig(t, broker.Entity{Ordered: true, MaxDeliveries: 20, DeadLetter: "dead"})
+		ownKey := func(id string) string { return id }
+		r.send("bad", 40, ownKey)
+		r.send("good", 1, ownKey)
+		o := recommended
+		o.MaxInFlight = 16
+		var handled calls
+		defer r.consume(func(_ context.Context, d *broker.Delivery) error {
+			if strings.HasPrefix(d.ID, "bad") {
+				return errDown
+			}
+			return handled.add(d)
+		}, o)()
+		if time.Sleep(time.Minute); handled.total() != 1 {
+			t.Error("the healthy message waited for over a minute")
+		}
+	})
+}
