@@ -111,7 +111,7 @@ func TestProgramsBelongToARelease(t *testing.T) {
 
 // unprovenExceptions is the number of known exceptions that name no program. All were released with
 // 9cd24d7, so the number may only fall.
-const unprovenExceptions = 32
+const unprovenExceptions = 31
 
 // TestExceptionsNameAProgram checks that each new row of the known exceptions names a program that
 // fails on the release in its first column. .ci/release runs the program there.
