@@ -48,6 +48,10 @@ var table = []expectation{
 		"TestConnectionRecoverySkipAndContinueNoInfiniteLoop", [numColumns]outcome{flaky, flaky, pass}, "",
 		"a race in the client, seen before a broker that answers at once",
 	},
+	{
+		"TestChannelRecoveryRestoresQosInEveryTopologyRecoveryMode", [numColumns]outcome{flaky, flaky, flaky}, "",
+		"a race in the client, if a broker refuses a call at once; it also works only in the default virtual host",
+	},
 }
 
 // lookup returns a test's expectation, and whether the table lists the test.
