@@ -35,6 +35,7 @@ func TestFactsAreMeasured(t *testing.T) {
 	servers := []string{"NATS", "KAF", "RMQ", "RMS", "PG", "MY", "RED"}
 	excused := map[string]string{
 		"KAF-F-55":   "is about what franz-go's model is for",
+		"KAF-F-704":  "has not been provoked in franz-go v1.22.4; its test changes the epoch with an abort",
 		"RMQ-F-37":   "is about releases that the tests can't install",
 		"NATS-F-601": "describes a race that no test provokes on purpose",
 		"RMQ-F-452":  "has not been run yet; the adapter avoids the case",
