@@ -17,9 +17,9 @@ import (
 // result replaces that record. If the relay crashes, the record stays and is correct.
 
 const (
-	// longPatience is how long a turn waits for a Publish. shortPatience applies instead if another
-	// turn waits for a connection, or if the broker has recently failed to respond. failingPatience
-	// applies while the broker accepts nothing.
+	// longPatience is how long a turn waits for a Publish. shortPatience applies instead if the broker
+	// has recently failed to respond. If other turns wait for a connection, shortPatience is divided
+	// by their number. failingPatience is the minimum, and applies while the broker accepts nothing.
 	longPatience    = time.Second
 	shortPatience   = 100 * time.Millisecond
 	failingPatience = 20 * time.Millisecond
@@ -116,11 +116,7 @@ func (t *turn) publishConcurrently() {
 		go func() { t.r.publish(t.hard, c); returned <- c }()
 	}
 	began := calls[0].began
-	patience := shortPatience
-	if t.failing {
-		patience = failingPatience
-	}
-	tick := time.NewTicker(patience)
+	tick := time.NewTicker(failingPatience)
 	defer tick.Stop()
 	for len(calls) > 0 {
 		select {
@@ -128,12 +124,23 @@ func (t *turn) publishConcurrently() {
 			calls = slices.DeleteFunc(calls, func(other *publishCall) bool { return other == c })
 			t.recordCall(c)
 		case <-tick.C:
-			if time.Since(began) >= longPatience || t.failing || t.run.suspect() || t.r.hub.Contended() {
+			if time.Since(began) >= t.patience() {
 				t.leaveInFlight(calls, returned)
 				return
 			}
 		}
 	}
+}
+
+// patience returns how long the turn may wait for a Publish now.
+func (t *turn) patience() time.Duration {
+	switch waiting := t.r.hub.Waiting(); {
+	case t.failing:
+		return failingPatience
+	case waiting > 0 || t.run.suspect():
+		return max(shortPatience/time.Duration(max(waiting, 1)), failingPatience)
+	}
+	return longPatience
 }
 
 // lateCalls are the Publish calls that were in progress when their turn ended.

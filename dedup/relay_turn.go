@@ -188,7 +188,7 @@ func (t *turn) send(rows []OutboxRow) {
 		}
 		t.broken = t.again > 0 && t.sent == sent
 		t.reportRetries(len(t.wave))
-		if t.r.hub != nil && time.Since(t.began) >= shortPatience && t.r.hub.Contended() {
+		if t.r.hub != nil && time.Since(t.began) >= shortPatience && t.r.hub.Waiting() > 0 {
 			return // another topic gets the connection
 		}
 	}

@@ -59,6 +59,7 @@ type Hub struct {
 	workers     int                                 // see [Hub.Reserve]
 	busy        [priorities]int                     // connections in use
 	queue       []*waiter
+	lastGranted Priority
 }
 
 // New returns a hub without an owner. It starts no goroutine before the first subscription.

@@ -14,7 +14,8 @@ const (
 	// Urgent requests go first. They record results, and a delay would cause a resend.
 	Urgent
 	// Failing requests come from relays whose broker accepts nothing. Together they get only a
-	// quarter of the share, so that the other topics rarely wait for them.
+	// quarter of the share, so that the other topics rarely wait for them. That may be the only
+	// connection, so they also don't get two in a row while another request waits.
 	Failing
 	priorities
 )
@@ -81,21 +82,33 @@ func (h *Hub) Acquire(ctx context.Context, p Priority) (release func(), err erro
 // grantLocked gives the free connections to the first waiters that may have one.
 func (h *Hub) grantLocked() {
 	share := h.shareLocked()
+	yield := h.lastGranted == Failing && h.waitingLocked() > 0
 	for i := 0; i < len(h.queue) && h.busy[Normal]+h.busy[Urgent]+h.busy[Failing] < share; {
 		w := h.queue[i]
-		if w.priority == Failing && h.busy[Failing] >= max(share/4, 1) {
+		if w.priority == Failing && (h.busy[Failing] >= max(share/4, 1) || yield) {
 			i++
 			continue
 		}
 		h.queue = slices.Delete(h.queue, i, i+1)
 		h.busy[w.priority]++
 		close(w.ready)
+		h.lastGranted, i = w.priority, 0 // a request that was passed over may be next
+		yield = w.priority == Failing && h.waitingLocked() > 0
 	}
 }
 
-// Contended reports whether a relay whose broker works is waiting for a connection.
-func (h *Hub) Contended() bool {
+// Waiting returns the number of requests that wait for a connection, apart from [Failing] ones.
+func (h *Hub) Waiting() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return slices.ContainsFunc(h.queue, func(w *waiter) bool { return w.priority != Failing })
+	return h.waitingLocked()
+}
+
+func (h *Hub) waitingLocked() (n int) {
+	for _, w := range h.queue {
+		if w.priority != Failing {
+			n++
+		}
+	}
+	return n
 }

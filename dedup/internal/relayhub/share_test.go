@@ -35,12 +35,12 @@ func TestShareOfThePool(t *testing.T) {
 				}()
 			}
 			synctest.Wait()
-			if len(granted) != c.want || h.Contended() != (c.priority == Normal) {
-				t.Errorf("%+v: %d connections, contended: %v", c, len(granted), h.Contended())
+			if len(granted) != c.want || (h.Waiting() > 0) != (c.priority == Normal) {
+				t.Errorf("%+v: %d connections, %d waiting", c, len(granted), h.Waiting())
 			}
 			cancel()
 			synctest.Wait()
-			if h.Contended() {
+			if h.Waiting() > 0 {
 				t.Error("canceled requests are still waiting")
 			}
 		})
@@ -63,6 +63,27 @@ func TestUrgentRequestsGoFirst(t *testing.T) {
 		first()
 		synctest.Wait()
 		if !slices.Equal(order, []int{2, 3, 0, 1}) {
+			t.Errorf("served in the order %v", order)
+		}
+	})
+}
+
+func TestFailingRequestsAlternateWithOthers(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		h := New(poolOf{size: 1})
+		first, _ := h.Acquire(t.Context(), Failing)
+		var order []int
+		for i, p := range []Priority{Failing, Failing, Failing, Normal, Normal} {
+			go func() {
+				release, _ := h.Acquire(t.Context(), p)
+				order = append(order, i)
+				release()
+			}()
+			synctest.Wait()
+		}
+		first()
+		synctest.Wait()
+		if !slices.Equal(order, []int{3, 0, 4, 1, 2}) {
 			t.Errorf("served in the order %v", order)
 		}
 	})

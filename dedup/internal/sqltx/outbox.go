@@ -109,12 +109,13 @@ func (x *Outbox) SettleLate(ctx context.Context, topic string, pass bool, result
 	// The rows that failed alike share one statement, and so the delay of the last one.
 	failed, delays := map[relayhub.Late][]int64{}, map[relayhub.Late]time.Duration{}
 	for _, r := range results {
-		if !r.Sent {
+		if r.Sent {
+			sent = append(sent, r.Seq)
+		} else {
 			kind := relayhub.Late{Pending: r.Pending, State: r.State, Reason: r.Reason, Unstored: r.Unstored}
 			failed[kind], delays[kind] = append(failed[kind], r.Seq), r.Delay
-			continue
 		}
-		if sent = append(sent, r.Seq); r.Hash != 0 && r.Attempts >= stubbornAttempts {
+		if (r.Sent || pass && r.State != 0) && r.Hash != 0 && r.Attempts >= stubbornAttempts {
 			heads = append(heads, r.Hash)
 		}
 	}
@@ -161,7 +162,8 @@ func (x *Outbox) Relay(ctx context.Context, turn dedup.OutboxTurn, send func([]d
 		for i := range rows {
 			r := &rows[i]
 			read[r.Lane], bytes = true, bytes+len(r.Body)
-			if fates[i].State == dedup.OutboxSent && r.Hash != 0 && r.Attempts >= stubbornAttempts {
+			stopped := fates[i].State == dedup.OutboxHeld || fates[i].State == dedup.OutboxParked
+			if (fates[i].State == dedup.OutboxSent || turn.Pass && stopped) && r.Hash != 0 && r.Attempts >= stubbornAttempts {
 				heads = append(heads, r.Hash)
 			}
 		}

@@ -83,8 +83,9 @@ func blockerSQL(pass bool, retry string) string {
 func (x *Outbox) setAside(ctx context.Context, state *asideState, turn dedup.OutboxTurn, lane int) error {
 	rounds := 0
 	for more := true; more && rounds < asideRounds; {
+		var seqs []int64
 		err := x.Transact(ctx, func(s Session) error {
-			var seqs []int64
+			seqs = nil
 			err := s.Query(ctx, CollectColumn(&seqs), `SELECT m.seq FROM (SELECT o.seq, o.hash, o.attempts FROM {outbox} o {by due}
 				WHERE o.topic = ? AND o.state = 0 AND o.lane = ? AND {o.ready} LIMIT ?) m
 				WHERE m.hash <> 0 AND m.attempts = 0 AND `+blockerSQL(turn.Pass, " AND b.due > {now}")+" IS NOT NULL",
@@ -95,6 +96,9 @@ func (x *Outbox) setAside(ctx context.Context, state *asideState, turn dedup.Out
 			rounds++
 			return s.Change(ctx, seqs, "due = "+asideText, "state = 0 AND attempts = 0")
 		})
+		if err == nil && more {
+			err = x.restoreIfUnblocked(ctx, turn, seqs)
+		}
 		if err != nil {
 			return err
 		}
@@ -105,6 +109,21 @@ func (x *Outbox) setAside(ctx context.Context, state *asideState, turn dedup.Out
 		state.turns[lane] = examineEvery // continue after the next turn
 	}
 	return nil
+}
+
+// restoreIfUnblocked checks rows that were just set aside. If their blocking row was sent, released
+// or dropped before that was committed, nothing else would restore them until [Outbox.restoreIfDue].
+func (x *Outbox) restoreIfUnblocked(ctx context.Context, turn dedup.OutboxTurn, seqs []int64) error {
+	var free []int64
+	err := x.Transact(ctx, func(s Session) error {
+		free = nil
+		return s.Query(ctx, CollectColumn(&free), "SELECT m.hash FROM (SELECT hash, min(seq) AS seq FROM {outbox} WHERE seq ? GROUP BY hash) m WHERE "+
+			blockerSQL(turn.Pass, "")+" IS NULL", In(seqs), turn.Topic)
+	})
+	if err == nil && len(free) > 0 {
+		_, err = x.restore(ctx, turn.Topic, turn.Pass, free)
+	}
+	return err
 }
 
 // restoreIfDue periodically restores the rows of a topic that nothing blocks. That reads all rows

@@ -65,22 +65,29 @@ func outboxSetAside[T any](t *testing.T, s OutboxSetup[T]) {
 }
 
 // outboxSetAsideBehindRetry tests that the rows behind a row that keeps failing follow it as soon as
-// it is sent.
+// it is sent, or as soon as it is parked if the relay has Pass.
 func outboxSetAsideBehindRetry[T any](t *testing.T, s OutboxSetup[T]) {
-	to, o := refusing(broker.ErrBusy), instant(&errs{})
-	o.Backoff = broker.Backoff{Min: 4 * time.Second, Max: 4 * time.Second}
-	add(t, s.Driver, "orders", "head/k")
-	want := pile(t, s.Driver, "m", 60)
-	r := dedup.NewRelay(s.Driver, "orders", to, o)
-	for range 6 {
-		for range 5 { // the attempt, and turns that find only blocked rows
-			_, _ = r.Drain(t.Context())
+	for _, pass := range []bool{false, true} {
+		to, o := refusing(broker.ErrBusy), instant(&errs{})
+		o.Backoff, o.Pass = broker.Backoff{Min: 4 * time.Second, Max: 4 * time.Second}, pass
+		add(t, s.Driver, "orders", "head/k")
+		want := pile(t, s.Driver, "m", 60)
+		r := dedup.NewRelay(s.Driver, "orders", to, o)
+		for range 6 {
+			for range 18 { // the attempt, and enough turns with only blocked rows for the lane to be examined
+				_, _ = r.Drain(t.Context())
+			}
+			s.Forward(4 * time.Second)
 		}
-		s.Forward(4 * time.Second)
-	}
-	to.set(nil)
-	if drain(t, s, to, o); to.got() != "head "+strings.Join(want, " ") {
-		t.Errorf("sent %q", to.got())
+		if pass {
+			to = refusing(broker.ErrTooLarge)
+		} else {
+			to.set(nil)
+			want = slices.Insert(want, 0, "head")
+		}
+		if drain(t, s, to, o); to.got() != strings.Join(want, " ") {
+			t.Errorf("with Pass %v: sent %q", pass, to.got())
+		}
 	}
 }
 
