@@ -229,6 +229,39 @@ func TestFewMessagesAreSentToASilentBroker(t *testing.T) {
 	}
 }
 
+// TRUNCATE or a failover can give a new row the seq of a row whose Publish is still in progress.
+func TestLateReceiptKeepsANewRowWithTheSameSeq(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "a.db")
+	bubbletest.Run(t, func(t *testing.T) {
+		db, err := dedup.Open(t.Context(), "sqlite://"+path, dedup.OpenOptions{NoMaintenance: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer db.Close()
+		out := dedup.NewOutbox(db, "orders", dedup.OutboxOptions{})
+		truncateAndAdd := func(id string) {
+			err := out.InTx(t.Context(), func(tx *sql.Tx) error {
+				_, err := tx.Exec("DELETE FROM onceline_outbox; DELETE FROM sqlite_sequence WHERE name = 'onceline_outbox'")
+				return errors.Join(err, out.AddTx(t.Context(), tx, broker.Message{ID: id}))
+			})
+			if err != nil {
+				t.Error(err)
+			}
+		}
+		truncateAndAdd("old")
+		b := newTimedBroker(3 * time.Second)
+		ctx, stop := context.WithTimeout(t.Context(), 10*time.Second)
+		defer stop()
+		time.AfterFunc(2990*time.Millisecond, func() { truncateAndAdd("new") })
+		if err := dedup.NewRelay(db, "orders", b, dedup.RelayOptions{Poll: 5 * time.Second}).Run(ctx); err != nil {
+			t.Error(err)
+		}
+		if _, sent := b.delays["new"]; !sent {
+			t.Error("the new message was not sent")
+		}
+	})
+}
+
 // wrappedStore is another package's store. It has only the exported interfaces.
 type wrappedStore struct {
 	dedup.OutboxStore

@@ -135,7 +135,9 @@ func (x *Outbox) SettleLate(ctx context.Context, topic string, pass bool, result
 		if len(sent) == 0 {
 			return nil
 		}
-		return s.Change(ctx, sent, "", "topic = ?", topic)
+		// The turn has counted an attempt. A row without one may be a new row that got the same seq
+		// after TRUNCATE or a failover.
+		return s.Change(ctx, sent, "", "topic = ? AND attempts > 0", topic)
 	})
 	if err == nil && len(heads) > 0 {
 		_, err = x.restore(ctx, topic, pass, heads)
