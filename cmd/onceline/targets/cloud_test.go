@@ -63,7 +63,7 @@ func asClient(t *testing.T, task cloudTask, env []string) cloudResult {
 			}
 		}
 		return false
-	}), cloudRole+"="+string(spec), "ONCELINE_TEST_CLOUD_RESULT="+file, "HOME="+t.TempDir(),
+	}), cloudRole+"="+string(spec), "ONCELINE_TEST_CLOUD_RESULT="+file, "HOME="+t.TempDir(), "NO_PROXY=*",
 		"AWS_EC2_METADATA_DISABLED=true", "GCE_METADATA_HOST="+testnet.Refusing(t), "SSL_CERT_DIR="+t.TempDir(), "SSL_CERT_FILE="+os.DevNull)
 	cmd.Env = append(cmd.Env, env...)
 	var out bytes.Buffer
