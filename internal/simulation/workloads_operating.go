@@ -194,8 +194,11 @@ func largeBodies(s *scene) {
 
 // deadBroker kills the broker under two consumers that hold messages behind busy keys.
 func deadBroker(s *scene) {
-	msgs := s.publish(100, func(i int, o *order) { o.key = fmt.Sprint("k", i%4) })
 	consumers := []*process{s.start(strict, succeedAfter(50*time.Millisecond)), s.start(strict, succeedAfter(50*time.Millisecond))}
+	// Let both join their group first. A Kafka commit during a join waits for a mutex of the SDK,
+	// which freezes the virtual clock.
+	time.Sleep(10 * time.Second)
+	msgs := s.publish(100, func(i int, o *order) { o.key = fmt.Sprint("k", i%4) })
 	s.awaitEffects(msgs, len(msgs)/3)
 	s.schedulef("the broker is killed")
 	s.injectFault(event{kind: Kill})
