@@ -67,7 +67,7 @@ type Handler func(ctx context.Context, d *Delivery) error
 // and their results are settled. Deliveries that have not started are nacked at once, with
 // these exceptions, which are still handled within DrainTimeout:
 //
-//   - deliveries that are near Entity.MaxDeliveries;
+//   - deliveries that are near Entity.MaxDeliveries, and the earlier ones of their key;
 //   - on a log, deliveries that precede a started one, which couldn't be committed otherwise;
 //   - with AtMostOnce, deliveries that are already acked.
 //

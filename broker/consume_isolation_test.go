@@ -176,3 +176,28 @@ func TestBatchDoesNotWaitForItsOwnKeys(t *testing.T) {
 		}
 	})
 }
+
+// Without Ordered, a redelivery can arrive behind a newer message of its key.
+func TestShutdownHandlesAKeyUpToItsMessageNearTheLimit(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		r := newRig(t, broker.Entity{MaxDeliveries: 2, DeadLetter: "dead"})
+		r.send("old", 1, func(string) string { return "k" })
+		other := r.open()
+		_, err := other.Receive(t.Context(), 1)
+		must(t, err)
+		r.send("new", 3, func(string) string { return "k" })
+		var handled calls
+		stop := r.consume(func(_ context.Context, d *broker.Delivery) error {
+			time.Sleep(time.Second)
+			return handled.add(d)
+		}, broker.ConsumeOptions{})
+		time.Sleep(100 * time.Millisecond)
+		must(t, other.Close(t.Context()))
+		time.Sleep(100 * time.Millisecond)
+
+		must(t, stop())
+		if dead := r.deadLetters(); len(dead) != 0 || handled.distinct() != 4 {
+			t.Errorf("%d of 4 handled, %d dead-lettered", handled.distinct(), len(dead))
+		}
+	})
+}

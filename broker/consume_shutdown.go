@@ -102,11 +102,18 @@ func (c *consumer) nackUnstartedLocked() {
 
 // mustRunLocked reports whether t should be handled despite the shutdown. A nack could
 // dead-letter a message near its limit, or keep the later offsets of its partition from being
-// committed.
+// committed. The later tasks of t's key count too, because they would be nacked with t.
 func (c *consumer) mustRunLocked(t *task) bool {
 	l := &c.life
-	return !l.halted && !t.started && !l.unfinishedKeys[t.key] && c.opts.Semantics == AtLeastOnce &&
-		(nearLimit(t.d.Attempt.Number, c.limits.lowestLimit()) || t.d.Position.Offset < l.highestOffset[t.d.Position.Partition])
+	if l.halted || t.started || l.unfinishedKeys[t.key] || c.opts.Semantics != AtLeastOnce {
+		return false
+	}
+	for later := t; later != nil; later = later.nextOfKey {
+		if nearLimit(later.d.Attempt.Number, c.limits.lowestLimit()) {
+			return true
+		}
+	}
+	return t.d.Position.Offset < l.highestOffset[t.d.Position.Partition]
 }
 
 // fillGaps runs at shutdown on a subscription that commits offsets. It receives and handles the
