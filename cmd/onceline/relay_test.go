@@ -246,6 +246,12 @@ func relays[T any](t *testing.T, store dedup.OutboxDriver[T], from string, more 
 	if stdout, stderr, code = onceline(t.Context(), append(all, "--except", "absent")...); code != 0 || !strings.Contains(stdout, "0 waiting") {
 		t.Errorf("exit %d: %s%s", code, stdout, stderr)
 	}
+	if _, stderr, code = onceline(t.Context(), "pub", "--url", url, "--topic", "absent", "--ensure", "first"); code != 0 {
+		t.Fatalf("exit %d: %s", code, stderr)
+	}
+	if stdout, stderr, code = onceline(t.Context(), all...); code != 0 || !strings.Contains(stdout, "sent 1 ") {
+		t.Errorf("after the topic was created: exit %d: %s%s", code, stdout, stderr)
+	}
 }
 
 // failing refuses every write.
