@@ -14,8 +14,10 @@ import (
 
 // The stores use PostgreSQL, MariaDB, and Redis or Valkey. The target shares each server, and
 // stops it at the end.
+//
+// The test runs alone, because a call must record its start within 500 ms. Under the race
+// detector, a parallel test in virtual time limits this process to one busy CPU.
 func TestStoresOnRealServersGiveDeclaredAnswers(t *testing.T) {
-	t.Parallel()
 	for _, c := range []struct {
 		name   string
 		server *storeServer
