@@ -36,7 +36,7 @@ compat: ## Compare the exported API with each release ("make test" checks the ot
 generate: ## Regenerate the reference pages that come from the code
 	go generate ./cmd/onceline
 
-bench: ## Compare with the SDKs, gocloud and Watermill, about 5 minutes (optional: FLAGS=)
+bench: ## Compare with the SDKs, gocloud and Watermill (optional: FLAGS=)
 	@cd bench && go run . $(FLAGS)
 
 bench-stores: ## Measure the dedup stores on the installed PostgreSQL and Redis
