@@ -89,7 +89,7 @@ var rules = []struct{ packages, imports string }{
 	{"internal/transfer", "broker"},
 	{"internal/throttle", "internal/sleep"},
 	{"internal/chaos", "adapters/... broker/boundary localstack localstack/fault"},
-	{"internal/simulation", "broker broker/boundary dedup dedup/sqlite localstack/fault localstack/memnet internal/sleep"},
+	{"internal/testing/simulation", "broker broker/boundary dedup dedup/sqlite localstack/fault localstack/memnet internal/sleep"},
 	{"internal/... docs", ""},
 	{"cmd/... examples/...", "... external"},
 }

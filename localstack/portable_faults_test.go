@@ -21,7 +21,7 @@ import (
 	_ "github.com/onceline/onceline/adapters/servicebus"
 	_ "github.com/onceline/onceline/adapters/sqs"
 	"github.com/onceline/onceline/broker"
-	"github.com/onceline/onceline/internal/testnet"
+	"github.com/onceline/onceline/internal/testing/testnet"
 	"github.com/onceline/onceline/localstack"
 )
 

@@ -18,7 +18,7 @@ import (
 
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/adapters/kafka/internal/client"
-	"github.com/onceline/onceline/internal/sidebyside"
+	"github.com/onceline/onceline/internal/testing/sidebyside"
 	localkafka "github.com/onceline/onceline/localstack/kafka"
 	"github.com/onceline/onceline/localstack/servers"
 )

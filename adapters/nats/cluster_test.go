@@ -18,7 +18,7 @@ import (
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/internal/sleep"
-	"github.com/onceline/onceline/internal/testnet"
+	"github.com/onceline/onceline/internal/testing/testnet"
 )
 
 // cluster starts three servers, and returns when they have a leader.

@@ -17,7 +17,7 @@ import (
 
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/broker"
-	"github.com/onceline/onceline/internal/sidebyside"
+	"github.com/onceline/onceline/internal/testing/sidebyside"
 )
 
 // longLease never ends during a test, so a message that arrives within at.Timeout did not

@@ -19,7 +19,7 @@ import (
 
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/broker"
-	"github.com/onceline/onceline/internal/testnet"
+	"github.com/onceline/onceline/internal/testing/testnet"
 )
 
 func TestURL(t *testing.T) {

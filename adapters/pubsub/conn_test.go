@@ -9,7 +9,7 @@ import (
 	"google.golang.org/api/option"
 
 	"github.com/onceline/onceline/broker"
-	"github.com/onceline/onceline/internal/testnet"
+	"github.com/onceline/onceline/internal/testing/testnet"
 )
 
 // Where the application default credentials lead to nothing that can be used, Dial

@@ -8,7 +8,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/onceline/onceline/internal/sidebyside"
+	"github.com/onceline/onceline/internal/testing/sidebyside"
 )
 
 // TestMain fails the run if a goroutine has leaked. The exception is a send that the SDK

@@ -17,7 +17,7 @@ import (
 
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/broker"
-	"github.com/onceline/onceline/internal/testnet"
+	"github.com/onceline/onceline/internal/testing/testnet"
 	"github.com/onceline/onceline/localstack/fault"
 	emulator "github.com/onceline/onceline/localstack/servicebus"
 	"github.com/onceline/onceline/localstack/servicebus/amqp"

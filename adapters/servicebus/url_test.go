@@ -15,7 +15,7 @@ import (
 
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/broker"
-	"github.com/onceline/onceline/internal/testnet"
+	"github.com/onceline/onceline/internal/testing/testnet"
 	emulator "github.com/onceline/onceline/localstack/servicebus"
 )
 

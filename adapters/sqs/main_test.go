@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/onceline/onceline/internal/sidebyside"
+	"github.com/onceline/onceline/internal/testing/sidebyside"
 	"go.uber.org/goleak"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/broker"
-	"github.com/onceline/onceline/internal/testctx"
+	"github.com/onceline/onceline/internal/testing/testctx"
 	"github.com/onceline/onceline/localstack/fault"
 )
 

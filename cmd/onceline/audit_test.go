@@ -11,7 +11,7 @@ import (
 
 	"github.com/onceline/onceline/conformance/report"
 	"github.com/onceline/onceline/dedup/audit"
-	"github.com/onceline/onceline/internal/testnet"
+	"github.com/onceline/onceline/internal/testing/testnet"
 )
 
 // blocks are the fenced blocks of a page, by their language.

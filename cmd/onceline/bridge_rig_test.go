@@ -18,7 +18,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/cmd/onceline/internal/database"
 	"github.com/onceline/onceline/dedup"
-	"github.com/onceline/onceline/internal/testnet"
+	"github.com/onceline/onceline/internal/testing/testnet"
 	"github.com/onceline/onceline/localstack"
 	"github.com/onceline/onceline/localstack/servers"
 )

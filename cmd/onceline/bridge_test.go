@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/onceline/onceline/conformance/report"
-	"github.com/onceline/onceline/internal/testnet"
+	"github.com/onceline/onceline/internal/testing/testnet"
 	"github.com/onceline/onceline/localstack"
 )
 

@@ -17,7 +17,7 @@ import (
 	"github.com/onceline/onceline/cmd/onceline/targets"
 	"github.com/onceline/onceline/conformance"
 	"github.com/onceline/onceline/conformance/report"
-	"github.com/onceline/onceline/internal/sidebyside"
+	"github.com/onceline/onceline/internal/testing/sidebyside"
 	"github.com/onceline/onceline/localstack"
 )
 

@@ -26,7 +26,7 @@ import (
 	"github.com/onceline/onceline/dedup/mysql"
 	"github.com/onceline/onceline/dedup/postgres"
 	"github.com/onceline/onceline/dedup/sqlite"
-	"github.com/onceline/onceline/internal/testnet"
+	"github.com/onceline/onceline/internal/testing/testnet"
 	"github.com/onceline/onceline/localstack"
 	"github.com/onceline/onceline/localstack/servers"
 )

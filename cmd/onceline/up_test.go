@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/conformance/report"
-	"github.com/onceline/onceline/internal/testnet"
+	"github.com/onceline/onceline/internal/testing/testnet"
 	"github.com/onceline/onceline/localstack"
 	"github.com/onceline/onceline/localstack/configfile"
 )

@@ -9,7 +9,7 @@ import (
 
 	"github.com/onceline/onceline/conformance"
 	"github.com/onceline/onceline/conformance/report"
-	"github.com/onceline/onceline/internal/testnet"
+	"github.com/onceline/onceline/internal/testing/testnet"
 )
 
 func TestVerifySkipsTargetsNamedByWithout(t *testing.T) {

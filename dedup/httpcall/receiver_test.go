@@ -15,7 +15,7 @@ import (
 	"github.com/onceline/onceline/dedup/httpcall"
 	"github.com/onceline/onceline/dedup/sqlite"
 	"github.com/onceline/onceline/internal/bubbletest"
-	"github.com/onceline/onceline/internal/logtest"
+	"github.com/onceline/onceline/internal/testing/logtest"
 )
 
 // ask sends a request to h, with the ID if it isn't empty.

@@ -13,7 +13,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/mysql"
-	"github.com/onceline/onceline/internal/logtest"
+	"github.com/onceline/onceline/internal/testing/logtest"
 )
 
 // TestPermissions: Verify prints a GRANT for each missing permission. Those grants, given directly

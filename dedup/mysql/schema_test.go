@@ -10,7 +10,7 @@ import (
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/internal/storetest"
 	"github.com/onceline/onceline/dedup/mysql"
-	"github.com/onceline/onceline/internal/logtest"
+	"github.com/onceline/onceline/internal/testing/logtest"
 )
 
 func TestSchema(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/postgres"
-	"github.com/onceline/onceline/internal/logtest"
+	"github.com/onceline/onceline/internal/testing/logtest"
 )
 
 // TestGrantsOfSchemaVersion1 sets up a new database with a script that knows only the tables of

@@ -15,7 +15,7 @@ import (
 	"github.com/onceline/onceline/dedup/internal/servertest"
 	"github.com/onceline/onceline/dedup/internal/storetest"
 	"github.com/onceline/onceline/dedup/postgres"
-	"github.com/onceline/onceline/internal/logtest"
+	"github.com/onceline/onceline/internal/testing/logtest"
 )
 
 // TestOwnMigrations: the owner applies the exported scripts and never connects again. A role

@@ -12,7 +12,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/postgres"
-	"github.com/onceline/onceline/internal/logtest"
+	"github.com/onceline/onceline/internal/testing/logtest"
 	"github.com/onceline/onceline/localstack/servers"
 )
 

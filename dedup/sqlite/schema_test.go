@@ -9,7 +9,7 @@ import (
 
 	"github.com/onceline/onceline/dedup/internal/storetest"
 	"github.com/onceline/onceline/dedup/sqlite"
-	"github.com/onceline/onceline/internal/logtest"
+	"github.com/onceline/onceline/internal/testing/logtest"
 )
 
 func TestSchema(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 
 	"github.com/onceline/onceline/adapters/memory"
 	"github.com/onceline/onceline/broker"
-	"github.com/onceline/onceline/internal/testnet"
+	"github.com/onceline/onceline/internal/testing/testnet"
 	"github.com/onceline/onceline/localstack"
 	"github.com/onceline/onceline/localstack/servers"
 )

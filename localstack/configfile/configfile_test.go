@@ -15,7 +15,7 @@ import (
 
 	_ "github.com/onceline/onceline/adapters/servicebus"
 	"github.com/onceline/onceline/broker"
-	"github.com/onceline/onceline/internal/testnet"
+	"github.com/onceline/onceline/internal/testing/testnet"
 	"github.com/onceline/onceline/localstack"
 	"github.com/onceline/onceline/localstack/pubsub"
 	"github.com/onceline/onceline/localstack/rabbitmq"

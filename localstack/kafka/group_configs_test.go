@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/onceline/onceline/internal/logtest"
+	"github.com/onceline/onceline/internal/testing/logtest"
 )
 
 func TestGroupSettingsThatAreIgnoredWarnAndAreNotReported(t *testing.T) {

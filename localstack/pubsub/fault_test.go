@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/onceline/onceline/internal/testctx"
+	"github.com/onceline/onceline/internal/testing/testctx"
 	"github.com/onceline/onceline/localstack/fault"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/onceline/onceline/internal/logtest"
+	"github.com/onceline/onceline/internal/testing/logtest"
 	"github.com/onceline/onceline/localstack/rabbitmq"
 	"github.com/onceline/onceline/localstack/rabbitmq/stream"
 )

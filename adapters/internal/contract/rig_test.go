@@ -33,7 +33,7 @@ import (
 	"github.com/onceline/onceline/adapters/sqs"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/internal/sleep"
-	"github.com/onceline/onceline/internal/testnet"
+	"github.com/onceline/onceline/internal/testing/testnet"
 	"github.com/onceline/onceline/localstack"
 	"github.com/onceline/onceline/localstack/fault"
 	"github.com/onceline/onceline/localstack/memnet"

@@ -12,7 +12,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/conformance"
-	"github.com/onceline/onceline/internal/testnet"
+	"github.com/onceline/onceline/internal/testing/testnet"
 	"github.com/onceline/onceline/localstack"
 	"github.com/onceline/onceline/localstack/pubsub"
 	"github.com/onceline/onceline/localstack/servicebus"

@@ -19,7 +19,7 @@ import (
 	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/conformance"
 	"github.com/onceline/onceline/conformance/report"
-	"github.com/onceline/onceline/internal/testnet"
+	"github.com/onceline/onceline/internal/testing/testnet"
 	"github.com/onceline/onceline/localstack"
 )
 

@@ -18,7 +18,7 @@ import (
 	"github.com/onceline/onceline/cmd/onceline/targets"
 	"github.com/onceline/onceline/conformance"
 	"github.com/onceline/onceline/conformance/report"
-	"github.com/onceline/onceline/internal/sidebyside"
+	"github.com/onceline/onceline/internal/testing/sidebyside"
 	"github.com/onceline/onceline/localstack"
 	"github.com/onceline/onceline/localstack/rabbitmq"
 )

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/onceline/onceline/internal/logtest"
+	"github.com/onceline/onceline/internal/testing/logtest"
 )
 
 func TestIgnoredFilterWarns(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"github.com/onceline/onceline/adapters/rabbitmq/internal/rabbittest"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
-	"github.com/onceline/onceline/internal/sidebyside"
+	"github.com/onceline/onceline/internal/testing/sidebyside"
 	"github.com/onceline/onceline/localstack/fault"
 	emulator "github.com/onceline/onceline/localstack/rabbitmq"
 )

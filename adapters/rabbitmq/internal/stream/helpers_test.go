@@ -12,7 +12,7 @@ import (
 	"github.com/onceline/onceline/adapters/rabbitmq/internal/rabbittest"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
-	"github.com/onceline/onceline/internal/sidebyside"
+	"github.com/onceline/onceline/internal/testing/sidebyside"
 	emulator "github.com/onceline/onceline/localstack/rabbitmq/stream"
 )
 

@@ -18,8 +18,8 @@ import (
 
 	"github.com/onceline/onceline/adapters/sqs"
 	"github.com/onceline/onceline/broker"
-	sim "github.com/onceline/onceline/internal/simulation"
 	"github.com/onceline/onceline/internal/sleep"
+	sim "github.com/onceline/onceline/internal/testing/simulation"
 	"github.com/onceline/onceline/localstack"
 	"github.com/onceline/onceline/localstack/fault"
 	"github.com/onceline/onceline/localstack/memnet"

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	sim "github.com/onceline/onceline/internal/simulation"
+	sim "github.com/onceline/onceline/internal/testing/simulation"
 )
 
 var (
@@ -87,6 +87,6 @@ func runWorkload(t *testing.T, w sim.Workload, m sim.Mode) {
 	case v != nil:
 		pattern := strings.NewReplacer("/", "$/^", "+", `\+`).Replace(t.Name())
 		t.Errorf("%s\n\nrepeat it, and add -sim.trace or -sim.wire for more:\n%s", describe(o),
-			fmt.Sprintf("go test ./internal/simulation -run '^%s$' -sim.large=%t", pattern, *large))
+			fmt.Sprintf("go test ./internal/testing/simulation -run '^%s$' -sim.large=%t", pattern, *large))
 	}
 }

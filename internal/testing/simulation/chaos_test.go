@@ -15,7 +15,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/internal/chaos"
-	sim "github.com/onceline/onceline/internal/simulation"
+	sim "github.com/onceline/onceline/internal/testing/simulation"
 	"github.com/onceline/onceline/localstack"
 	"github.com/onceline/onceline/localstack/fault"
 	"github.com/onceline/onceline/localstack/memnet"

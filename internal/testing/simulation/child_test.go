@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/internal/bubbletest"
-	sim "github.com/onceline/onceline/internal/simulation"
+	sim "github.com/onceline/onceline/internal/testing/simulation"
 )
 
 // Each run has an operating-system process of its own. SDKs keep timers in global pools,

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
-	sim "github.com/onceline/onceline/internal/simulation"
+	sim "github.com/onceline/onceline/internal/testing/simulation"
 	"github.com/onceline/onceline/localstack/memnet"
 )
 
