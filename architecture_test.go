@@ -84,6 +84,7 @@ var rules = []struct{ packages, imports string }{
 	{"pipeline/otel", "pipeline external"},
 	{"deadletter", "bridge broker"},
 
+	{"internal/console", "broker deadletter dedup internal/failed"},
 	{"internal/input", "external"},
 	{"internal/origin", "broker internal/idshape"},
 	{"internal/transfer", "broker"},

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
-	"github.com/onceline/onceline/cmd/onceline/internal/cli"
 )
 
 //go:embed static templates
@@ -52,7 +51,8 @@ func (p page) Link(name string, parameters ...string) string {
 
 // render writes the named template as a page under the tab with that title.
 func (c *Console) render(r *request, status int, name, title string, data any) {
-	p := page{Title: title, Notice: c.notices.find(r.Form.Get("done")), CanChange: c.o.AllowChanges, Data: data, request: r}
+	notice, _ := c.verify("notice", r.Form.Get("done"))
+	p := page{Title: title, Notice: notice, CanChange: c.o.AllowChanges, Data: data, request: r}
 	if !c.isSignedIn(r.Request) {
 		c.executeTemplate(r.w, status, name, p)
 		return
@@ -97,7 +97,14 @@ func (c *Console) executeTemplate(w http.ResponseWriter, status int, name string
 	_, _ = out.WriteTo(w) // fails only if the client is gone
 }
 
-func formatCount(n int64) string { return cli.Thousands(n) }
+// formatCount formats n with thousands separators.
+func formatCount(n int64) string {
+	s := fmt.Sprint(n)
+	for i := len(s) - 3; i > 0; i -= 3 {
+		s = s[:i] + "," + s[i:]
+	}
+	return s
+}
 
 // plural formats a count with its noun, given in the singular.
 func plural(n int64, noun string) string {

@@ -1,14 +1,23 @@
 package console
 
 import (
+	"crypto/hmac"
 	"crypto/sha256"
 	"crypto/subtle"
+	"encoding/hex"
+	"fmt"
 	"net"
 	"net/http"
 	"net/url"
+	"path"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 )
+
+// signInLifetime limits a sign-in to an embedded console, which a restart does not end.
+const signInLifetime = 12 * time.Hour
 
 var securityHeaders = map[string]string{
 	"Content-Security-Policy": "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; " +
@@ -25,19 +34,53 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	for name, value := range securityHeaders {
 		w.Header().Set(name, value)
 	}
+	directory := missingSlash(r)
+	r = withoutPrefix(r)
 	switch {
 	case c.o.Token == "" && (!isLoopback(r.RemoteAddr) || !isLoopback(r.Host)):
 		// Checking Host stops a web page whose name was rebound to a loopback address.
 		http.Error(w, "Without a token, the console serves only requests from and to localhost or a loopback address.", http.StatusForbidden)
-	case !c.isOwnHost(r.Host):
+	case c.o.Token == "" && c.o.Embedded && isForwarded(r):
+		// A sidecar connects from loopback, and its client chooses the Host header.
+		http.Error(w, "Without a token, the console serves no requests through a proxy.", http.StatusForbidden)
+	case !c.o.Embedded && !c.isOwnHost(r.Host):
 		http.Error(w, "The console does not serve this host name. Use its IP address, or name the host with --allow-host (for onceline up: --advertise).", http.StatusForbidden)
 	case isCrossOrigin(r):
 		http.Error(w, "Requests from other origins are refused.", http.StatusForbidden)
+	case directory != "":
+		w.Header().Set("Location", directory)
+		w.WriteHeader(http.StatusSeeOther)
 	case c.isSignedIn(r), r.URL.Path == "/sign-in", strings.HasPrefix(r.URL.Path, "/static/"):
 		c.mux.ServeHTTP(w, r)
 	default:
 		c.renderSignIn(w, false)
 	}
+}
+
+// withoutPrefix returns a copy of r whose path is relative to the console's directory.
+func withoutPrefix(r *http.Request) *http.Request {
+	directory, name := path.Split(r.URL.Path)
+	if path.Base(directory) == "static" && path.Ext(name) != "" {
+		name = "static/" + name
+	}
+	r = r.Clone(r.Context())
+	r.URL.Path, r.URL.RawPath = path.Clean("/"+name), ""
+	return r
+}
+
+// missingSlash returns the relative URL of the console's directory if r names that directory
+// without its final slash, which would break every relative link. Otherwise it returns "".
+func missingSlash(r *http.Request) string {
+	sent, _, _ := strings.Cut(r.RequestURI, "?")
+	if _, name := path.Split(sent); r.URL.Path == "" && name != "" {
+		return "./" + name + "/" + r.RequestURI[len(sent):]
+	}
+	return ""
+}
+
+func isForwarded(r *http.Request) bool {
+	return slices.ContainsFunc([]string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip"},
+		func(name string) bool { return r.Header.Get(name) != "" })
 }
 
 func hostOf(hostPort string) string { return (&url.URL{Host: hostPort}).Hostname() }
@@ -69,11 +112,30 @@ func (c *Console) isSignedIn(r *http.Request) bool {
 	if c.o.Token == "" {
 		return true
 	}
-	if cookie, err := r.Cookie(cookieName(r)); err == nil && isSecret(cookie.Value, c.session) {
-		return true
+	if cookie, err := r.Cookie(cookieName(r)); err == nil {
+		text, ok := c.verify("sign-in", cookie.Value)
+		at, _ := strconv.ParseInt(text, 10, 64)
+		if ok && (!c.o.Embedded || time.Since(time.Unix(at, 0)) < signInLifetime) {
+			return true
+		}
 	}
 	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	return strings.EqualFold(scheme, "Bearer") && isSecret(token, c.o.Token)
+}
+
+// sign returns text with a signature that is valid only for this purpose.
+func (c *Console) sign(purpose, text string) string {
+	mac := hmac.New(sha256.New, []byte(c.key))
+	mac.Write([]byte(purpose + "\x00" + text))
+	return hex.EncodeToString(mac.Sum(nil)[:16]) + "." + text
+}
+
+// verify returns the text of a result of sign. It reports false if the signature is wrong.
+func (c *Console) verify(purpose, signed string) (string, bool) {
+	if _, text, _ := strings.Cut(signed, "."); isSecret(signed, c.sign(purpose, text)) {
+		return text, true
+	}
+	return "", false
 }
 
 // isSecret compares in a time that reveals neither the secret nor its length.
@@ -94,7 +156,7 @@ func (c *Console) signIn(r *request) error {
 		c.renderSignIn(r.w, true)
 		return nil
 	}
-	http.SetCookie(r.w, &http.Cookie{Name: cookieName(r.Request), Value: c.session, HttpOnly: true,
+	http.SetCookie(r.w, &http.Cookie{Name: cookieName(r.Request), Value: c.sign("sign-in", fmt.Sprint(time.Now().Unix())), HttpOnly: true,
 		SameSite: http.SameSiteLaxMode, Secure: strings.HasPrefix(r.Header.Get("Origin"), "https:")})
 	return r.redirect("")
 }

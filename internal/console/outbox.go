@@ -131,5 +131,5 @@ func (c *Console) changeOutbox(r *request) error {
 	if n < len(seqs) {
 		result += fmt.Sprintf(" %d of the selected rows were no longer held or parked.", len(seqs)-n)
 	}
-	return r.redirect("outbox", "topic", topic, "status", r.Form.Get("status"), "done", c.notices.add(result))
+	return r.redirect("outbox", "topic", topic, "status", r.Form.Get("status"), "done", c.notice(result))
 }

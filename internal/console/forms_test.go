@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
-	"github.com/onceline/onceline/cmd/onceline/internal/console"
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/internal/bubbletest"
+	"github.com/onceline/onceline/internal/console"
 )
 
 // outbox has fixed rows of the topic orders, and records the requested changes.

@@ -1,7 +1,8 @@
 // Package console serves the web console: backlogs, dead letters and the outbox.
 //
 // All pages are in one directory and link to each other by relative URLs, so the handler
-// works under any path prefix. It contacts a broker only in response to a request.
+// works under any path prefix, with or without [http.StripPrefix].
+// It contacts a broker only in response to a request.
 package console
 
 import (
@@ -15,7 +16,6 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
-	"github.com/onceline/onceline/cmd/onceline/internal/cli"
 )
 
 // Options configures a [Console].
@@ -33,10 +33,15 @@ type Options struct {
 	// Hosts are the names, in addition to localhost and IP addresses, by which clients with
 	// the token may address the console.
 	Hosts []string
+	// Embedded marks a console that a service mounts on its own server, where the listener, the
+	// host names and the proxies are unknown. Without a token, it also refuses requests that a
+	// proxy has forwarded. With a token, it serves every host name, and a sign-in is valid on
+	// every replica. Close leaves the brokers' connections open, because the service owns them.
+	Embedded bool
 	// URLs are the addresses of the brokers and the database. Their passwords are hidden
 	// wherever they occur.
 	URLs []string
-	// Log gets a line for each change and each scan. It is called concurrently.
+	// Log, if not nil, gets a line for each change and each scan. It is called concurrently.
 	Log func(line string)
 }
 
@@ -70,9 +75,8 @@ type Console struct {
 	o        Options
 	sources  []*source
 	redactor redactor
-	session  string // the cookie of a browser that has signed in
+	key      string // signs cookies and notices
 	mux      *http.ServeMux
-	notices  notices
 
 	// ctx is the context of background work, which outlives the request that starts it.
 	ctx     context.Context
@@ -83,7 +87,10 @@ type Console struct {
 
 // New returns a console. Call Close when it is no longer served.
 func New(o Options) *Console {
-	c := &Console{o: o, redactor: newRedactor(o.URLs, o.Token), session: rand.Text(), mux: http.NewServeMux()}
+	c := &Console{o: o, redactor: newRedactor(o.URLs, o.Token), key: rand.Text(), mux: http.NewServeMux()}
+	if o.Embedded && o.Token != "" {
+		c.key = o.Token
+	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	for _, b := range o.Brokers {
 		c.sources = append(c.sources, newSource(c, b))
@@ -135,11 +142,11 @@ func (c *Console) Close() error {
 	c.cancel()
 	c.mu.Unlock()
 	c.workers.Wait()
-	ctx, cancel := context.WithTimeout(context.Background(), cli.CloseTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
 	var errs []error
 	for _, s := range c.sources {
-		if conn := s.conn.get().Value; conn != nil {
+		if conn := s.conn.get().Value; conn != nil && !c.o.Embedded {
 			errs = append(errs, conn.Close(ctx))
 		}
 	}
@@ -245,33 +252,12 @@ func (r *request) redirect(page string, parameters ...string) error {
 
 // logf logs an action of the client at the given address.
 func (c *Console) logf(client, format string, args ...any) {
+	if c.o.Log == nil {
+		return
+	}
 	c.o.Log(fmt.Sprintf("%s console %s: %s", time.Now().UTC().Format(time.RFC3339), client, c.sanitizeLine(fmt.Sprintf(format, args...), maxError)))
 }
 
-// notices keeps the results of the latest changes for the pages that follow them. A URL has
-// only the ID of a notice, so that a link can't put text on a page.
-type notices struct {
-	mu     sync.Mutex
-	latest []notice
-}
-
-type notice struct{ id, text string }
-
-func (n *notices) add(text string) (id string) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	id = rand.Text()
-	n.latest = append(n.latest[max(0, len(n.latest)-31):], notice{id, text})
-	return id
-}
-
-func (n *notices) find(id string) string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for _, notice := range n.latest {
-		if notice.id == id {
-			return notice.text
-		}
-	}
-	return ""
-}
+// notice returns the parameter "done" for the page that follows a change. The text is signed,
+// so that a link can't put other text on a page.
+func (c *Console) notice(text string) string { return c.sign("notice", text) }

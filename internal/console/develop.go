@@ -103,7 +103,7 @@ func (c *Console) publish(r *request) error {
 		return c.renderPublish(r, err)
 	}
 	result := c.sanitizeLine(fmt.Sprintf("Published %s to %s: %s.", m.ID, topic, verdict), maxReason)
-	return r.redirect("publish", "topic", topic, "done", c.notices.add(result))
+	return r.redirect("publish", "topic", topic, "done", c.notice(result))
 }
 
 func (c *Console) showFaults(r *request) error { return c.renderFaults(r, nil) }
@@ -132,7 +132,7 @@ func (c *Console) changeFaults(r *request) error {
 			return c.renderFaults(r, err)
 		}
 		c.logf(r.RemoteAddr, "%s: remove fault %d", r.source.Name, id)
-		return r.redirect("faults", "done", c.notices.add(fmt.Sprintf("Removed fault %d.", id)))
+		return r.redirect("faults", "done", c.notice(fmt.Sprintf("Removed fault %d.", id)))
 	}
 	times, err := strconv.Atoi(cmp.Or(r.Form.Get("times"), "0"))
 	if err != nil {
@@ -149,5 +149,5 @@ func (c *Console) changeFaults(r *request) error {
 		return c.renderFaults(r, err)
 	}
 	c.logf(r.RemoteAddr, "%s: add fault %d: %+v", r.source.Name, id, f)
-	return r.redirect("faults", "done", c.notices.add(fmt.Sprintf("Added fault %d.", id)))
+	return r.redirect("faults", "done", c.notice(fmt.Sprintf("Added fault %d.", id)))
 }

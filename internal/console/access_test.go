@@ -6,10 +6,11 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/onceline/onceline/broker"
-	"github.com/onceline/onceline/cmd/onceline/internal/console"
 	"github.com/onceline/onceline/internal/bubbletest"
+	"github.com/onceline/onceline/internal/console"
 )
 
 const token = "a-token-for-the-tests"
@@ -122,5 +123,41 @@ func TestPasswordsAreNotShown(t *testing.T) {
 			r.fail(billing, "request 100"+id+": postgres://app:SECRET@db/shop?password=SECRET is down")
 		}
 		r.post(scanPath, "").want(200, "request *: postgres://app:***@db/shop?password=*** is down", `"user": "ada"`, "!SECRET")
+	})
+}
+
+func TestConsoleWorksUnderAnyPrefix(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		for _, stripped := range []string{"", "/ops", "/ops/static/", "/ops/static"} {
+			r := newRig(t, console.Options{Outbox: newOutbox(), Token: token})
+			r.handler = http.StripPrefix(stripped, r.console)
+			r.get("/ops/static/outbox").want(401)
+			r.get("/ops/static/static/console.css").want(200)
+			r.request("GET", "/ops/static/", "", "Authorization", "Bearer "+token).want(200, "orders billing", `!="/`)
+			r.request("GET", "/ops/static/outbox?topic=orders", "", "Authorization", "Bearer "+token).want(200, "too large", `!="/`)
+			if to := r.get("/ops/static?filter=a").header.Get("Location"); stripped == "/ops/static" && to != "./static/?filter=a" {
+				t.Errorf("the directory without its slash redirects to %q", to)
+			}
+		}
+	})
+}
+
+func TestEmbeddedConsoleNeedsATokenBehindAProxy(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		open := newRig(t, console.Options{Embedded: true})
+		open.get("/?done=00.forged").want(200, "!forged")
+		open.request("GET", "/", "", "X-Forwarded-Proto", "http").want(403)
+		open.request("GET", "/", "", "Host", "rebound.test").want(403)
+		open.request("GET", "/", "", "Remote", "192.0.2.2:5000").want(403)
+
+		first, second := newRig(t, console.Options{Embedded: true, Token: token}), newRig(t, console.Options{Embedded: true, Token: token})
+		proxied := []string{"Host", "ops.test", "X-Forwarded-For", "192.0.2.2"}
+		second.request("GET", "/", "", proxied...).want(401)
+		cookie, _, _ := strings.Cut(first.request("POST", "/sign-in", "token="+token, proxied...).want(303).header.Get("Set-Cookie"), ";")
+		proxied = append(proxied, "Cookie", cookie)
+		second.request("GET", "/", "", proxied...).want(200)
+		newRig(t, console.Options{Embedded: true, Token: token + "2"}).request("GET", "/", "", proxied...).want(401)
+		time.Sleep(13 * time.Hour)
+		second.request("GET", "/", "", proxied...).want(401)
 	})
 }

@@ -15,8 +15,8 @@ import (
 
 	"github.com/onceline/onceline/adapters/memory"
 	"github.com/onceline/onceline/broker"
-	"github.com/onceline/onceline/cmd/onceline/internal/console"
 	"github.com/onceline/onceline/deadletter"
+	"github.com/onceline/onceline/internal/console"
 )
 
 var billing = broker.Entity{Topic: "orders", Group: "billing", DeadLetter: "orders.dead"}
@@ -37,6 +37,7 @@ func check(t *testing.T, err error) {
 type rig struct {
 	*testing.T
 	console *console.Console
+	handler http.Handler
 	conn    broker.Conn
 	// inspector is the console's view of the broker. Set its functions before the first request.
 	inspector *inspector
@@ -62,6 +63,7 @@ func newRig(t *testing.T, o console.Options) *rig {
 		r.log.WriteString(line + "\n")
 	}
 	r.console = console.New(o)
+	r.handler = r.console
 	t.Cleanup(func() { check(t, r.console.Close()) })
 	return r
 }
@@ -179,7 +181,7 @@ func (r *rig) request(method, target, form string, headers ...string) response {
 		}
 	}
 	w := httptest.NewRecorder()
-	r.console.ServeHTTP(w, req)
+	r.handler.ServeHTTP(w, req)
 	body, _ := io.ReadAll(w.Body)
 	return response{r, w.Code, w.Header(), string(body)}
 }
