@@ -109,6 +109,7 @@ func open(ctx context.Context, b emulator.Backend, c *config.Kafka, groups *kafk
 	p := &kafkaproxy.Proxy{Faults: &e.Faults, Trace: &e.Tracer, Groups: groups, SASL: c.User != "", Brokers: e.Addresses}
 	p.Rewrite = responseRewriters(p.Topic)
 	p.EditBatches = restoreAppendTimeFlags
+	p.EvictFetchSessions = true
 	if err := e.Listen(proxy.Place{Network: c.Network, Host: c.Host, Advertise: c.AdvertisedHost}, c.ProxyPort, c.Brokers, dial, func(l *proxy.Link) { kafkaproxy.Serve(l, p) }); err != nil {
 		return nil, err
 	}

@@ -40,6 +40,9 @@ type Proxy struct {
 	// EditBatches, if set, modifies in place the record batches of each partition
 	// in a Fetch or ShareFetch response.
 	EditBatches func(batches []byte)
+	// EvictFetchSessions makes a fetch session end with its connection, so that none outlives
+	// the broker (KAF-F-730).
+	EvictFetchSessions bool
 
 	topics   sync.Map // [16]byte → string, learned from responses
 	progress groupProgress
@@ -63,6 +66,8 @@ type kafkaLink struct {
 	held    *fault.Injection // the fault that delays the next request; used only by the request goroutine
 	partial *partialProduce  // replaces the next request; used only by the request goroutine
 	session map[string]map[[16]byte]struct{}
+
+	hasFetchSession bool // the client has opened one on this link; used only by the request goroutine
 
 	mu   sync.Mutex
 	open []openRequest // requests that await their response, oldest first
@@ -147,6 +152,9 @@ func (k *kafkaLink) handleRequest(b []byte) (int, proxy.Action) {
 	if k.held != nil {
 		return size, k.forwardDelayed(&r, frame)
 	}
+	if k.refuseEvictedSession(&r) {
+		return size, proxy.Drop
+	}
 	open := openRequest{key: r.key, version: r.version, corr: r.corr}
 	k.recordRequest(&open, &r)
 	if k.Faults.HasDeviator() && k.applyDeviations(&open, &r, frame) {
@@ -186,6 +194,22 @@ func (k *kafkaLink) handleRequest(b []byte) (int, proxy.Action) {
 		k.addOpenRequest(open)
 	}
 	return size, proxy.Forward
+}
+
+// refuseEvictedSession refuses r if it continues the fetch session of an earlier connection, and
+// reports whether it did. The client then opens a new session.
+func (k *kafkaLink) refuseEvictedSession(r *kafkaRequest) bool {
+	if r.key != keyFetch || !k.EvictFetchSessions || k.hasFetchSession {
+		return false
+	}
+	req, ok := r.decode().(*kmsg.FetchRequest)
+	if !ok || req.SessionEpoch <= 0 {
+		k.hasFetchSession = ok && req.SessionEpoch == 0
+		return false
+	}
+	req.SessionID, req.Topics = 0, nil // the response has only a top-level error
+	k.refuse(r, int(kerr.FetchSessionIDNotFound.Code))
+	return true
 }
 
 func (k *kafkaLink) addOpenRequest(o openRequest) {
