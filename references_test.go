@@ -12,10 +12,10 @@ import (
 
 var factID = regexp.MustCompile(`\b(SQS|PS|SB|RMQ|RMS|NATS|KAF|FLK|RED|PG|MY)-F-\d+\b`)
 
-// TestFacts checks that docs/reference/facts.md has every fact that is cited, and that the
+// TestFacts checks that docs/evidence/facts.md has every fact that is cited, and that the
 // files and tests which it cites exist.
 func TestFacts(t *testing.T) {
-	facts, err := os.ReadFile("docs/reference/facts.md")
+	facts, err := os.ReadFile("docs/evidence/facts.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,7 +28,7 @@ func TestFacts(t *testing.T) {
 	}
 	cited := map[string]string{}
 	eachFile(t, func(path, text string) {
-		if path == "docs/reference/facts.md" || path == "references_test.go" {
+		if path == "docs/evidence/facts.md" || path == "references_test.go" {
 			return
 		}
 		for line := range strings.Lines(text) {
@@ -42,7 +42,7 @@ func TestFacts(t *testing.T) {
 	})
 	for id, path := range cited {
 		if !known[id] {
-			t.Errorf("%s cites %s, which docs/reference/facts.md doesn't have", path, id)
+			t.Errorf("%s cites %s, which docs/evidence/facts.md doesn't have", path, id)
 		}
 	}
 }
@@ -52,7 +52,7 @@ var evidence = regexp.MustCompile("[`( ]([\\w.-]+(?:/[\\w.-]*\\w)+|\\w+_test\\.g
 
 // ownPath matches the paths in this repository. The vendors' repositories also have the
 // directories internal and docs, and localstack/localstack is a vendor's repository.
-var ownPath = regexp.MustCompile(`^(adapters|bench|bridge|broker|brokertest|cmd/onceline|conformance|dedup|examples|localstack|pipeline|internal/(chaos|compat|simulation)|docs/(design|guides|reference)|\.ci)(/|$)`)
+var ownPath = regexp.MustCompile(`^(adapters|bench|bridge|broker|brokertest|cmd/onceline|conformance|dedup|examples|localstack|pipeline|internal/(chaos|compat|testing)|docs/(design|evidence|guides|reference)|\.ci)(/|$)`)
 
 // checkEvidence checks the files and tests that a fact's row names. A test must be in the
 // package of the last path before it. Tests that follow a vendor's test file are the vendor's.

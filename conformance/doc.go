@@ -25,6 +25,6 @@
 //
 // The more an [Instance] can do, such as restarting the broker or losing a request, the
 // more claims are tested. The rest are skipped with a reason. See
-// docs/guides/writing-an-adapter.md for a walkthrough and docs/reference/claims.md for
+// docs/guides/writing-an-adapter.md for a walkthrough and docs/evidence/claims.md for
 // all claims.
 package conformance

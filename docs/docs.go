@@ -10,7 +10,7 @@ import (
 	"sync"
 )
 
-//go:embed reference/facts.md
+//go:embed evidence/facts.md
 var factsPage string
 
 // Fact is one row of facts.md. All fields are Markdown as it stands there, with

@@ -24,8 +24,8 @@ type page struct {
 
 var made = []page{
 	{"README.md", "<!-- summary: go run ./.ci/check -local -write -->\n", "<!-- end of summary -->", summary, sameAnswers},
-	{"docs/reference/matrix.md", "<!-- matrix: go run ./.ci/check -local -write -->\n", "<!-- end of matrix -->", matrix, sameAnswers},
-	{"docs/reference/divergence.md", "<!-- ledger: go run ./.ci/check -local -write -->\n", "<!-- end of ledger -->", ledger, sameLedger},
+	{"docs/evidence/matrix.md", "<!-- matrix: go run ./.ci/check -local -write -->\n", "<!-- end of matrix -->", matrix, sameAnswers},
+	{"docs/evidence/divergence.md", "<!-- ledger: go run ./.ci/check -local -write -->\n", "<!-- end of ledger -->", ledger, sameLedger},
 	{"localstack/README.md", "<!-- unanswered: go run ./.ci/check -local -write -->\n", "<!-- end of unanswered -->", unanswered, sameUnanswered},
 	{"localstack/README.md", "<!-- claims: go run ./.ci/check -local -write -->\n", "<!-- end of claims -->", comparisonTable, sameCounted},
 }

@@ -13,7 +13,7 @@ import (
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 )
 
-// These tests ask the SDK, without the adapter, for what the facts in docs/reference/facts.md
+// These tests ask the SDK, without the adapter, for what the facts in docs/evidence/facts.md
 // say of it.
 
 // client is the SDK's own, closed at the end of the test.

@@ -23,7 +23,7 @@ import (
 	"github.com/onceline/onceline/localstack/servers"
 )
 
-// The tests named TestLocal ask Apache Kafka itself what docs/reference/facts.md says of it;
+// The tests named TestLocal ask Apache Kafka itself what docs/evidence/facts.md says of it;
 // they and those named TestReal run with ONCELINE_LOCAL=1 and need Java and, at
 // the first time, Maven. The server is one node, shared and ended with the tests.
 

@@ -21,7 +21,7 @@ import (
 )
 
 // These tests ask the server and its SDK, without the adapter, for what the facts
-// in docs/reference/facts.md say and no documentation does.
+// in docs/evidence/facts.md say and no documentation does.
 
 func TestFactWindow(t *testing.T) {
 	t.Parallel()

@@ -18,5 +18,5 @@
 // Use broker.Retry to retry, and broker.Consume to keep leases alive while a handler runs.
 //
 // URL parameters, dead letters, limits and IAM permissions are described in
-// docs/reference/brokers/pubsub.md. IDs such as PS-F-16 refer to docs/reference/facts.md.
+// docs/reference/brokers/pubsub.md. IDs such as PS-F-16 refer to docs/evidence/facts.md.
 package pubsub

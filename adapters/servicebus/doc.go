@@ -18,5 +18,5 @@
 //
 // The adapter is tested on an emulator, not on Azure. See
 // docs/reference/brokers/servicebus.md for URL parameters, limits, permissions and the
-// message format. IDs such as SB-F-14 refer to docs/reference/facts.md.
+// message format. IDs such as SB-F-14 refer to docs/evidence/facts.md.
 package servicebus

@@ -22,5 +22,5 @@
 // store a message twice. Use broker.Retry.
 //
 // URL parameters, names, dead letters, limits and IAM permissions are described in
-// docs/reference/brokers/sqs.md. IDs such as SQS-F-22 refer to docs/reference/facts.md.
+// docs/reference/brokers/sqs.md. IDs such as SQS-F-22 refer to docs/evidence/facts.md.
 package sqs

@@ -286,7 +286,7 @@ type Entry struct {
 	Declared   Answer   // the adapter's answer for the real broker, configured as in Boundary.Of
 	Documented Answer   // the vendor's answer; empty if the vendor documents none
 	By         Cause    `json:",omitempty"` // why the two differ; empty if they agree or the cause is unknown
-	Sources    []string // fact IDs of docs/reference/facts.md
+	Sources    []string // fact IDs of docs/evidence/facts.md
 	Note       string   // optional advice for applications
 }
 

@@ -29,7 +29,7 @@ type Limit struct {
 	Default int64    `json:"default,omitempty"` // applies if no value is requested; 0: no default
 	Absent  bool     `json:"absent,omitempty"`  // the broker lacks the feature
 	Note    string   `json:"note,omitempty"`
-	Sources []string `json:"sources"` // fact IDs of docs/reference/facts.md
+	Sources []string `json:"sources"` // fact IDs of docs/evidence/facts.md
 }
 
 // Text formats a limit for people, such as "20 s to 7 days, 10 min by default".

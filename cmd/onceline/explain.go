@@ -26,7 +26,7 @@ func newExplain() *cobra.Command {
 The answers are what the adapter declares; nothing is run. "onceline verify" tests them.
 
 --all and --claim print each claim's declared answer, the vendor's answer if it differs, advice,
-and the IDs of the sources in docs/reference/facts.md.
+and the IDs of the sources in docs/evidence/facts.md.
 
 Where releases differ, as RabbitMQ's do, @RELEASE selects one. The default is the target's pinned
 release, or else the newest.`,

@@ -16,39 +16,42 @@ import (
 	"github.com/onceline/onceline/cmd/onceline/internal/explain"
 )
 
-//go:generate go run . reference ../../docs/reference
+//go:generate go run . reference ../../docs/reference --evidence ../../docs/evidence
 
 // newReference generates the reference pages.
 func newReference() *cobra.Command {
 	var check bool
+	var evidence string
 	cmd := &cobra.Command{
 		Use:    "reference DIR",
 		Short:  "Generate the reference pages for the CLI, claims, mutants and boundaries",
 		Hidden: true,
 		Args:   cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
-			return writeReference(args[0], check)
+			return writeReference(args[0], cmp.Or(evidence, args[0]), check)
 		},
 	}
 	cmd.Flags().BoolVar(&check, "check", false, "report outdated pages instead of writing them")
+	cmd.Flags().StringVar(&evidence, "evidence", "", "directory for the claims, mutants and boundaries (default DIR)")
 	return cmd
 }
 
-// writeReference writes cli.md, claims.md, mutants.md and boundaries/BROKER.md into dir. If check
-// is true, it only verifies that they are up to date.
-func writeReference(dir string, check bool) error {
-	pages := explain.Pages()
-	pages["cli.md"] = cliPage(newRoot())
+// writeReference writes cli.md into dir, and claims.md, mutants.md and boundaries/BROKER.md into
+// evidence. If check is true, it only verifies that they are up to date.
+func writeReference(dir, evidence string, check bool) error {
+	pages := map[string]string{filepath.Join(dir, "cli.md"): cliPage(newRoot())}
+	for name, text := range explain.Pages() {
+		pages[filepath.Join(evidence, name)] = text
+	}
 	var errs []error
-	for _, name := range slices.Sorted(maps.Keys(pages)) {
-		path := filepath.Join(dir, name)
+	for _, path := range slices.Sorted(maps.Keys(pages)) {
 		if check {
-			if old, err := os.ReadFile(path); err != nil || string(old) != pages[name] {
+			if old, err := os.ReadFile(path); err != nil || string(old) != pages[path] {
 				errs = append(errs, fmt.Errorf("%s is out of date: run go generate ./cmd/onceline", path))
 			}
 			continue
 		}
-		errs = append(errs, os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(pages[name]), 0o644))
+		errs = append(errs, os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(pages[path]), 0o644))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return cli.Failed(err)

@@ -1,5 +1,5 @@
 // Command survey runs the claims of package conformance/library on Watermill, gocloud and
-// Onceline, and generates docs/reference/libraries.md.
+// Onceline, and generates docs/evidence/libraries.md.
 //
 //	go run .                  compare the results with the page
 //	go run . -write           write the page
@@ -22,7 +22,7 @@ import (
 	"github.com/onceline/onceline/conformance/library"
 )
 
-const pagePath = "../../docs/reference/libraries.md"
+const pagePath = "../../docs/evidence/libraries.md"
 
 func main() {
 	write := flag.Bool("write", false, "write the page")

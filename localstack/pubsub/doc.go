@@ -1,7 +1,7 @@
 // Package pubsub is an in-process Google Cloud Pub/Sub emulator for tests and
 // development. It implements the Publisher and Subscriber services, over gRPC and REST on
 // one port, and keeps its state in memory.
-// Each rule cites its source in docs/reference/facts.md.
+// Each rule cites its source in docs/evidence/facts.md.
 //
 //	s := pubsub.New()
 //	go s.Serve(listener)

@@ -17,6 +17,6 @@
 // needs ServerName in its tls.Config, because the SDK would include the port in the name.
 //
 // The emulator has no transactions, idle timeouts of links, size or connection quotas, or
-// WebSockets. Each rule that it follows cites a fact in docs/reference/facts.md, such as
+// WebSockets. Each rule that it follows cites a fact in docs/evidence/facts.md, such as
 // SB-F-14.
 package servicebus

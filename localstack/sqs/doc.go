@@ -1,7 +1,7 @@
 // Package sqs is an in-process emulator of Amazon SQS for tests and development. It
 // implements all 23 operations of the JSON protocol, and on the same port the part of
 // SNS that delivers to queues. It keeps its state in memory. Each rule cites its source
-// in docs/reference/facts.md.
+// in docs/evidence/facts.md.
 //
 //	s := sqs.New()
 //	go s.Serve(listener)

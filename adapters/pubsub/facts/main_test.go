@@ -1,5 +1,5 @@
 // Package facts asks Google's Pub/Sub emulator, and Google's Go client against that,
-// for what the facts in docs/reference/facts.md say and no documentation does. What the emulator
+// for what the facts in docs/evidence/facts.md say and no documentation does. What the emulator
 // answers is no measurement of the service; what the client does is one of the client.
 package facts_test
 
