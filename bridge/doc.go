@@ -24,5 +24,5 @@
 // bridges on one subscription share its messages, and break the order of a key unless
 // the source keeps each key with one consumer.
 //
-// See docs/guides/swapping-brokers.md.
+// See docs/guides/migrating.md and docs/reference/bridge.md.
 package bridge

@@ -34,7 +34,7 @@ type expectation struct {
 	why  string
 }
 
-// table lists the expected differences. docs/reference/emulators.md shows it.
+// table lists the expected differences. docs/evidence/clients.md shows it.
 var table = []expectation{
 	{
 		"ExampleConnection_reconnect", [numColumns]outcome{fail, pass, pass}, "Exception (541)",

@@ -26,8 +26,8 @@ var made = []page{
 	{"README.md", "<!-- summary: go run ./.ci/check -local -write -->\n", "<!-- end of summary -->", summary, sameAnswers},
 	{"docs/evidence/matrix.md", "<!-- matrix: go run ./.ci/check -local -write -->\n", "<!-- end of matrix -->", matrix, sameAnswers},
 	{"docs/evidence/divergence.md", "<!-- ledger: go run ./.ci/check -local -write -->\n", "<!-- end of ledger -->", ledger, sameLedger},
-	{"localstack/README.md", "<!-- unanswered: go run ./.ci/check -local -write -->\n", "<!-- end of unanswered -->", unanswered, sameUnanswered},
-	{"localstack/README.md", "<!-- claims: go run ./.ci/check -local -write -->\n", "<!-- end of claims -->", comparisonTable, sameCounted},
+	{"docs/evidence/coverage.md", "<!-- unanswered: go run ./.ci/check -local -write -->\n", "<!-- end of unanswered -->", unanswered, sameUnanswered},
+	{"docs/evidence/coverage.md", "<!-- claims: go run ./.ci/check -local -write -->\n", "<!-- end of claims -->", comparisonTable, sameCounted},
 }
 
 // sameAnswers compares two matrices. A cell that was not verifiable (?) matches any answer.

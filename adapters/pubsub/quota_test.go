@@ -53,7 +53,7 @@ func metered(t *testing.T, change ...func(*broker.Entity)) (*meter, *rig) {
 	return m, &rig{s, c, e, at.OpenPublisher(t, c, e.Topic), at.Subscribe(t, c, e)}
 }
 
-// TestRequests measures the table in docs/reference/brokers/pubsub.md. Run it with -v.
+// TestRequests measures the table in docs/evidence/requests.md. Run it with -v.
 func TestRequests(t *testing.T) {
 	for _, c := range []struct {
 		name        string

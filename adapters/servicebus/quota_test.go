@@ -52,7 +52,7 @@ func metered(t *testing.T, sessions bool) (*meter, broker.Publisher, broker.Rece
 	return m, at.OpenPublisher(t, n.dial(t), e.Topic), at.OpenReceiver(t, n.dial(t), e.Subscription)
 }
 
-// TestCredits measures the table in docs/reference/brokers/servicebus.md. Run it with -v.
+// TestCredits measures the table in docs/evidence/requests.md. Run it with -v.
 func TestCredits(t *testing.T) {
 	for _, c := range []struct {
 		name       string

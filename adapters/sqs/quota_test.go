@@ -245,7 +245,7 @@ func TestSubscribeSkipsThrottledTags(t *testing.T) {
 	})
 }
 
-// TestRequestsPerThousandMessages measures the table in docs/reference/brokers/sqs.md.
+// TestRequestsPerThousandMessages measures the table in docs/evidence/requests.md.
 func TestRequestsPerThousandMessages(t *testing.T) {
 	skipUnlessLocal(t)
 	for _, load := range []struct {

@@ -103,7 +103,7 @@ func (s *swapped) rows(n int, where string) int {
 	}
 }
 
-// TestSwap follows docs/guides/swapping-brokers.md, from RabbitMQ to NATS. Each message must have
+// TestSwap follows docs/guides/migrating.md, from RabbitMQ to NATS. Each message must have
 // one effect, whichever process is killed at whichever step.
 func TestSwap(t *testing.T) {
 	t.Parallel()
@@ -235,7 +235,7 @@ func TestSwapLeavesNothingBehind(t *testing.T) {
 	a.run(0, "", app+soon+"1 --settle dead-letter --reason garbled")
 	a.run(0, "", "pub --url URL --topic orders --id-prefix early x y z")
 
-	steps := guideCommands(t, "### 4. Drain A", strings.NewReplacer("rabbitmq://a/", rabbit, "nats://b:4222", nats, "--drain", "--drain --wait 200ms"))
+	steps := guideCommands(t, "## 4. Drain A", strings.NewReplacer("rabbitmq://a/", rabbit, "nats://b:4222", nats, "--drain", "--drain --wait 200ms"))
 	if len(steps) != 3 {
 		t.Fatalf("step 4 has the commands %q", steps)
 	}
@@ -259,14 +259,14 @@ func TestSwapLeavesNothingBehind(t *testing.T) {
 	b.run(0, "", app+soon+"1 --json", `"id":"dead-1"`)
 }
 
-// guideCommands returns the onceline commands in a section of swapping-brokers.md.
+// guideCommands returns the onceline commands in a section of migrating.md.
 func guideCommands(t *testing.T, heading string, replace *strings.Replacer) (commands []string) {
-	page, err := os.ReadFile("../../docs/guides/swapping-brokers.md")
+	page, err := os.ReadFile("../../docs/guides/migrating.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, section, _ := strings.Cut(string(page), heading)
-	section, _, _ = strings.Cut(section, "\n### ")
+	section, _, _ = strings.Cut(section, "\n## ")
 	for line := range strings.Lines(strings.ReplaceAll(section, "\\\n", "")) {
 		if args, ok := strings.CutPrefix(line, "onceline "); ok {
 			commands = append(commands, replace.Replace(args))

@@ -19,5 +19,5 @@
 // Leases and retention follow [Server.Clock], which a test can advance. [Server.Restart]
 // closes all connections and keeps all state. [Server.Restrict] limits clients to IAM roles.
 // [Quotas] enforces the default quotas. [Server.Inject] injects faults;
-// docs/reference/brokers/pubsub.md lists the operations and error codes.
+// docs/reference/emulators.md lists the operations and error codes.
 package pubsub

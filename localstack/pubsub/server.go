@@ -147,7 +147,7 @@ func (s *Server) Clock() *clock.Clock { return s.clock }
 // Faults returns the server's fault set.
 func (s *Server) Faults() *fault.Set { return &s.faults }
 
-// Inject activates a fault. docs/reference/brokers/pubsub.md lists the requests
+// Inject activates a fault. docs/reference/emulators.md lists the requests
 // that it can match. An invalid fault never matches, and the injection's Err
 // method returns the reason.
 func (s *Server) Inject(f fault.Fault) *fault.Injection { return s.faults.Inject(f, checkFault(f)) }

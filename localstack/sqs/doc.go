@@ -19,6 +19,6 @@
 // encrypt. Its STS issues temporary credentials, which expire. Its standard
 // queues reorder or duplicate messages (SQS-F-25) only if a [fault.Deviator]
 // selects that. Its message counts are exact, not approximate.
-// docs/reference/brokers/sqs.md lists the SNS operations, faults and error
+// docs/reference/emulators.md lists the SNS operations, faults and error
 // codes.
 package sqs

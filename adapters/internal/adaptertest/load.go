@@ -21,7 +21,7 @@ type Load struct {
 	Keys  int           // the number of keys to cycle through; 0 for none
 }
 
-// The loads that were used for the cost tables in docs/reference/brokers.
+// The loads that were used for the cost tables in docs/evidence/requests.md.
 var (
 	IdleLoad  = Load{Calls: 1, Every: 10 * time.Minute}
 	LightLoad = Load{Calls: 50, Batch: 1, Every: time.Second}
