@@ -5,9 +5,9 @@ PACKAGES := ./... ./.ci/check ./.ci/amqp091
 MODULES := .ci/browser .ci/compose .ci/tools bench examples/metrics examples/orm integrations/gocloud integrations/survey integrations/watermill
 TOOL := go tool -modfile=$(CURDIR)/.ci/tools/go.mod
 # .ci/install and .ci/clients predate the shellcheck rule and are exempt.
-SCRIPTS := .ci/run .ci/check-changes .ci/newest .ci/dist .ci/apidiff .ci/release .ci/stock-clients localstack/clients/java/run
+SCRIPTS := .ci/run .ci/check-changes .ci/newest .ci/dist .ci/site/build .ci/apidiff .ci/release .ci/stock-clients localstack/clients/java/run
 
-.PHONY: help build check test lint compat generate bench bench-stores dist
+.PHONY: help build check test lint compat generate docs bench bench-stores dist
 
 help: ## List these tasks
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -35,6 +35,9 @@ compat: ## Compare the exported API with each release ("make test" checks the ot
 
 generate: ## Regenerate the reference pages that come from the code
 	go generate ./cmd/onceline
+
+docs: ## Build the documentation site in site/ (optional: REPORT=)
+	.ci/site/build
 
 bench: ## Compare with the SDKs, gocloud and Watermill (optional: FLAGS=)
 	@cd bench && go run . $(FLAGS)

@@ -1,6 +1,7 @@
 package onceline_test
 
 import (
+	"cmp"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -186,18 +187,35 @@ func texts(t *testing.T, pattern string) string {
 	return all.String()
 }
 
-var link = regexp.MustCompile(`\]\(([^)#:]+)\)`)
+var (
+	link        = regexp.MustCompile(`\]\(([^)#:]*)(?:#([^)]*))?\)`)
+	codeBlock   = regexp.MustCompile("(?ms)^ *```.*?^ *```")
+	notProse    = regexp.MustCompile("`[^`\n]*`|<!--.*?-->")
+	heading     = regexp.MustCompile(`(?m)^#+ (.+)$`)
+	notInAnchor = regexp.MustCompile(`[^\pL\pN_ -]`)
+)
 
-// TestLinks checks that every relative link in a Markdown page names an existing file.
+// TestLinks checks that every relative link in a Markdown page names an existing file, and an
+// existing heading if it has an anchor.
 func TestLinks(t *testing.T) {
+	pages, anchors := map[string]string{}, map[string]bool{}
 	eachFile(t, func(page, text string) {
 		if filepath.Ext(page) != ".md" || strings.Contains(page, "testdata") {
 			return
 		}
-		for _, l := range link.FindAllStringSubmatch(goBlock.ReplaceAllString(text, ""), -1) { // a generic call looks like a link
-			if _, err := os.Stat(filepath.Join(filepath.Dir(page), l[1])); err != nil {
-				t.Errorf("%s links to %s: %v", page, l[1], err)
-			}
+		pages[page] = codeBlock.ReplaceAllString(text, "") // a generic call looks like a link
+		for _, h := range heading.FindAllStringSubmatch(pages[page], -1) {
+			anchors[page+"#"+strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-")] = true
 		}
 	})
+	for page, text := range pages {
+		for _, l := range link.FindAllStringSubmatch(notProse.ReplaceAllString(text, ""), -1) {
+			target, anchor := filepath.Join(filepath.Dir(page), cmp.Or(l[1], filepath.Base(page))), l[2]
+			if _, err := os.Stat(target); err != nil {
+				t.Errorf("%s links to %s: %v", page, l[1], err)
+			} else if anchor != "" && filepath.Ext(target) == ".md" && !anchors[target+"#"+anchor] {
+				t.Errorf("%s links to #%s, which is no heading in %s", page, anchor, target)
+			}
+		}
+	}
 }
