@@ -79,7 +79,7 @@ var rules = []struct{ packages, imports string }{
 	{"dedup/internal/servertest", "localstack/..."},
 	{"dedup/mysql dedup/postgres dedup/sqlite dedup/redis dedup/otel", "broker dedup dedup/internal/... external"},
 	{"dedup/audit", "internal/input"},
-	{"dedup/...", "broker dedup dedup/internal/claimfirst dedup/internal/relayhub internal/idshape internal/origin internal/receiveloop internal/sleep"},
+	{"dedup/...", "broker dedup dedup/internal/claimfirst dedup/internal/interrupt dedup/internal/relayhub internal/idshape internal/origin internal/receiveloop internal/sleep"},
 	{"bridge pipeline", "broker broker/boundary dedup internal/handover internal/origin internal/receiveloop internal/sleep"},
 	{"pipeline/otel", "pipeline external"},
 	{"deadletter", "bridge broker"},

@@ -405,7 +405,7 @@ func (in *Inbox[T]) runEffects(ctx context.Context, tx T, is []int, failed []err
 		if failed[i] != nil {
 			continue
 		}
-		if failed[i] = recoverPanic(func() error { return effect(ctx, tx, i) }); failed[i] != nil {
+		if failed[i] = withHiddenDeadline(tx, recoverPanic(func() error { return effect(ctx, tx, i) })); failed[i] != nil {
 			return at
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
-
+	"github.com/onceline/onceline/dedup/internal/interrupt"
 	"github.com/onceline/onceline/internal/sleep"
 )
 
@@ -60,7 +60,7 @@ func transact[T any](ctx context.Context, t *trying, d Driver[T], first func(ctx
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			ran, failure = true, rest(tx)
+			ran, failure = true, withHiddenDeadline(tx, rest(tx))
 			return failure
 		})
 	})
@@ -82,6 +82,18 @@ func transact[T any](ctx context.Context, t *trying, d Driver[T], first func(ctx
 // the effect was given has not ended, the effect has set that deadline itself.
 func exceededDeadline(err error) bool {
 	return errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, ErrLost)
+}
+
+// withHiddenDeadline returns the error of an effect that has just run in tx. If the store reports a
+// deadline that the effect has ignored or replaced, the result is that deadline's error.
+func withHiddenDeadline(tx any, err error) error {
+	switch {
+	case exceededDeadline(err) || !interrupt.Exceeded(tx):
+		return err
+	case err != nil:
+		return fmt.Errorf("%w; the effect returned: %v", errInterrupted, err) // err may blame the store
+	}
+	return errInterrupted
 }
 
 // effectError returns the error for the only message of a transaction that has failed permanently

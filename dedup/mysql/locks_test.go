@@ -92,15 +92,17 @@ func TestOpenTransactionBlocksNoOtherMessage(t *testing.T) {
 // The driver closes the connection to interrupt a statement, but the server finishes the statement.
 func TestInterruptedStatementFailsItsMessage(t *testing.T) {
 	server := start(t)
-	db := newDatabase(t, server, connect(t, server, ""))
-	storetest.StatementDeadline(t, storetest.Setup[*sql.Tx]{
-		Driver: open(t, db, mysql.Options{}),
-		Effect: effect,
-		Ledger: func(ctx context.Context) (map[string]int, error) { return ledger(ctx, db) },
-	}, func(ctx context.Context, tx *sql.Tx) error {
-		_, err := tx.ExecContext(ctx, "DO SLEEP(1)")
-		return err
-	})
+	for _, test := range []func(*testing.T, storetest.Setup[*sql.Tx], func(context.Context, *sql.Tx) error){storetest.StatementDeadline[*sql.Tx], storetest.IgnoredDeadline[*sql.Tx]} {
+		db := newDatabase(t, server, connect(t, server, ""))
+		test(t, storetest.Setup[*sql.Tx]{
+			Driver: open(t, db, mysql.Options{}),
+			Effect: effect,
+			Ledger: func(ctx context.Context) (map[string]int, error) { return ledger(ctx, db) },
+		}, func(ctx context.Context, tx *sql.Tx) error {
+			_, err := tx.ExecContext(ctx, "DO SLEEP(1)")
+			return err
+		})
+	}
 }
 
 func TestFrozenReaderLosesItsMarkers(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	driversql "github.com/go-sql-driver/mysql"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/dedup/internal/interrupt"
 	"github.com/onceline/onceline/dedup/internal/schema"
 	"github.com/onceline/onceline/dedup/internal/sqltx"
 )
@@ -118,7 +119,7 @@ func New(ctx context.Context, db *sql.DB, o Options) (*Store, error) {
 	s.shareRelays()
 	settings, restore := s.settings()
 	s.engine = sqltx.Engine{
-		DB: db, Before: settings, CommitTimeout: commitTimeout,
+		DB: db, Before: settings, Guard: watchDeadlines, CommitTimeout: commitTimeout,
 		Refused: refused, Dead: func(error) bool { return true }, Ended: restore,
 		ReadOnly: func(err error) bool { return readOnly[number(err)] },
 		Begun: func(ctx context.Context, tx *sql.Tx) error {
@@ -193,6 +194,30 @@ func (s *Store) Transact(ctx context.Context, f func(tx *sql.Tx) error) error {
 		return saved("commit", err)
 	})
 	return s.settled(ctx, &w, err)
+}
+
+// watchDeadlines calls f, and lets the inbox find the effect whose deadline has closed conn. A retry
+// would not find it, because the server keeps the markers locked until the statement ends. The
+// driver returns the reason why it closed a connection only from a commit or a rollback.
+func watchDeadlines(_ context.Context, conn *sql.Conn, tx *sql.Tx, f func(*sql.Tx) error) error {
+	var reason error
+	defer interrupt.Watch(tx, func() bool {
+		closed := false
+		_ = conn.Raw(func(c any) error {
+			v, ok := c.(driver.Validator)
+			closed = ok && !v.IsValid()
+			return nil
+		})
+		if closed && reason == nil {
+			reason = tx.Rollback()
+		}
+		return errors.Is(reason, context.DeadlineExceeded)
+	})()
+	err := f(tx)
+	if reason != nil {
+		return fmt.Errorf("%w: %w", dedup.ErrLost, errors.Join(err, reason))
+	}
+	return err
 }
 
 // Savepoint implements [dedup.Driver]. MySQL replaces an earlier savepoint of the same name.

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/url"
 	"strings"
 	"time"
@@ -108,8 +109,7 @@ func Open(ctx context.Context, path string, o Options) (*Store, error) {
 // commit. Close leaves the database open.
 //
 // The database should use WAL and _txlock=immediate. With SQLite's default journal, the store
-// raises synchronous from FULL to EXTRA for its own transactions. It also replaces the commit and
-// rollback hooks of the connections that it uses.
+// raises synchronous from FULL to EXTRA for its own transactions.
 func New(ctx context.Context, db *sql.DB, o Options) (*Store, error) {
 	o, err := o.withDefaults()
 	if err != nil {
@@ -124,7 +124,7 @@ func New(ctx context.Context, db *sql.DB, o Options) (*Store, error) {
 
 func (s *Store) start(ctx context.Context) error {
 	s.engine = sqltx.Engine{DB: s.db, CommitTimeout: s.o.BusyTimeout + 10*time.Second,
-		Guard: guard, Refused: refused, Dead: func(error) bool { return false }}
+		Refused: refused, Dead: func(error) bool { return false }}
 	s.calls = s.newCalls()
 	s.shareRelays()
 	s.window = schema.NewWindow(migrations, s.o.Window, s.o.Now)
@@ -135,8 +135,15 @@ func (s *Store) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if _, err := s.db.ExecContext(ctx, createGuardText); err == nil {
+		s.engine.Before, s.engine.Guard = createGuardText, guard
+	} else if ctx.Err() != nil || s.Fault(err) == dedup.Busy {
+		return fmt.Errorf("dedup/sqlite: %w", err)
+	} else { // for example, the application's authorizer refuses it
+		slog.Warn("dedup/sqlite: can't create the temporary table onceline_guard, so effects may be repeated if one ignores the error of an interrupted write", "error", err)
+	}
 	if weak {
-		s.engine.Before, s.engine.Ended = "PRAGMA synchronous = EXTRA", "PRAGMA synchronous = FULL"
+		s.engine.Before, s.engine.Ended = "PRAGMA synchronous = EXTRA;"+s.engine.Before, "PRAGMA synchronous = FULL"
 	}
 	for stmt, query := range map[**sql.Stmt]string{
 		&s.insert:      "INSERT INTO onceline_marker (key, seen) VALUES (?, ?) ON CONFLICT DO NOTHING",

@@ -22,10 +22,9 @@ type Engine struct {
 	Before string
 	// Begun, if not nil, runs first in each transaction.
 	Begun func(ctx context.Context, tx *sql.Tx) error
-	// Guard, if not nil, is called with the connection after each transaction has begun. The
-	// function that it returns is called before the commit or rollback. If that function
-	// returns an error, the transaction is rolled back.
-	Guard func(conn *sql.Conn) (end func() error)
+	// Guard, if not nil, wraps the call of each transaction's function f. It may roll tx back, and
+	// must then return an error.
+	Guard func(ctx context.Context, conn *sql.Conn, tx *sql.Tx, f func(*sql.Tx) error) error
 	// Ended, if not empty, is the statement that undoes the changes of Before and Begun to the
 	// connection. The connection is closed if it may still be in the transaction, or if Ended
 	// fails.
@@ -87,8 +86,10 @@ func (e *Engine) Transact(ctx context.Context, f func(tx *sql.Tx) error) (err er
 			err = lost("begin", err)
 		}
 	}
-	if err == nil {
-		err = e.guarded(conn, tx, f)
+	if err == nil && e.Guard != nil {
+		err = e.Guard(ctx, conn, tx, f)
+	} else if err == nil {
+		err = f(tx)
 	}
 	if err == nil {
 		err = ctx.Err()
@@ -118,15 +119,6 @@ func (e *Engine) Transact(ctx context.Context, f func(tx *sql.Tx) error) (err er
 	_, rollback := conn.ExecContext(txCtx, "ROLLBACK")
 	clean = rollback == nil
 	return fmt.Errorf("%w: %w", dedup.ErrCommitUnknown, err)
-}
-
-// guarded calls f under e.Guard.
-func (e *Engine) guarded(conn *sql.Conn, tx *sql.Tx, f func(tx *sql.Tx) error) (err error) {
-	if e.Guard != nil {
-		end := e.Guard(conn)
-		defer func() { err = cmp.Or(err, end()) }()
-	}
-	return f(tx)
 }
 
 // restoreTimeout limits the statement that restores a connection after a transaction.

@@ -75,7 +75,7 @@ func StatementDeadline[T any](t *testing.T, s Setup[T], slow func(context.Contex
 
 // IgnoredDeadline checks an effect that ignores the error of an interrupted write, and writes again.
 // Its message must fail without a trace, and the other messages of its batch must be applied once.
-// slow runs a write that ends only when it is interrupted.
+// slow runs a write that takes a second or longer.
 func IgnoredDeadline[T any](t *testing.T, s Setup[T], slow func(context.Context, T) error) {
 	effect := s.withDeadline(slow, func(ctx context.Context, tx T, _ error) error {
 		_ = s.Effect(ctx, tx, "slow")
