@@ -2,6 +2,7 @@ package dedup
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/onceline/onceline/broker"
@@ -78,4 +79,58 @@ func (db *DB) outboxInspector() (OutboxInspector, error) {
 		return nil, broker.Errorf(broker.ErrUnsupported, nil, "dedup: store %T does not implement OutboxInspector", db.SQLStore)
 	}
 	return store, nil
+}
+
+// outboxEditor is implemented by the stores for PostgreSQL, MySQL and SQLite.
+type outboxEditor interface {
+	ReadOutboxRow(ctx context.Context, topic string, seq int64) (OutboxRow, error)
+	ReplaceParkedRow(ctx context.Context, topic string, row OutboxRow) (bool, error)
+}
+
+// OutboxMessage returns the message in the row seq of a topic's outbox, with its headers and
+// body. The error is [broker.ErrNotFound] if there is no such row, and [broker.ErrUnsupported]
+// for a store other than PostgreSQL, MySQL and SQLite.
+func (db *DB) OutboxMessage(ctx context.Context, topic string, seq int64) (broker.Message, error) {
+	store, ok := db.SQLStore.(outboxEditor)
+	if !ok {
+		return broker.Message{}, broker.Errorf(broker.ErrUnsupported, nil, "dedup: store %T can't read single outbox rows", db.SQLStore)
+	}
+	row, err := store.ReadOutboxRow(ctx, topic, seq)
+	if err == nil && row.Seq == 0 {
+		err = broker.ErrNotFound
+	}
+	if err != nil {
+		return broker.Message{}, fmt.Errorf("dedup: row %d in the outbox of %s: %w", seq, topic, err)
+	}
+	return row.message()
+}
+
+// CorrectOutbox replaces the headers and the body of a parked row with those of m, and releases
+// the row. The message keeps its place, so it is sent before the later messages of its key.
+//
+// m must have the row's ID and key; otherwise the error is [broker.ErrInvalid]. If the row is not
+// parked, the error is [broker.ErrConflict]. That includes a held row, whose original the broker
+// may have stored. The other errors are those of [DB.OutboxMessage].
+func (db *DB) CorrectOutbox(ctx context.Context, topic string, seq int64, m broker.Message) error {
+	stored, err := db.OutboxMessage(ctx, topic, seq)
+	if err != nil {
+		return err
+	}
+	if m.ID != stored.ID || m.Key != stored.Key {
+		return broker.Errorf(broker.ErrInvalid, nil, "dedup: row %d in the outbox of %s has the ID %q and the key %q, which a correction must keep", seq, topic, stored.ID, stored.Key)
+	}
+	stored.Headers, stored.Body = m.Headers, m.Body
+	if err := checkMessage(&stored); err != nil {
+		return err
+	}
+	row := rowOf(&stored)
+	row.Seq = seq
+	replaced, err := db.SQLStore.(outboxEditor).ReplaceParkedRow(ctx, topic, row)
+	if err != nil {
+		return fmt.Errorf("dedup: correct row %d in the outbox of %s: %w", seq, topic, err)
+	}
+	if !replaced {
+		return broker.Errorf(broker.ErrConflict, nil, "dedup: row %d in the outbox of %s is not parked, so it can't be corrected", seq, topic)
+	}
+	return nil
 }

@@ -233,6 +233,8 @@ func relays[T any](t *testing.T, store dedup.OutboxDriver[T], from string, more 
 		}
 	}
 
+	correctParkedRow(t, write, relay, held, url)
+
 	// With --all-topics, a topic that the broker lacks doesn't stop the others.
 	write(broker.Message{ID: "a6"})
 	absent := dedup.NewOutbox(store, "absent", dedup.OutboxOptions{})

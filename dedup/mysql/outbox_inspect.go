@@ -33,3 +33,19 @@ func (s *Store) ListOutbox(ctx context.Context, q dedup.OutboxQuery) ([]dedup.Ou
 	}
 	return entries, nil
 }
+
+// ReadOutboxRow serves [dedup.DB.OutboxMessage]. If there is no such row, it returns a zero row.
+func (s *Store) ReadOutboxRow(ctx context.Context, topic string, seq int64) (row dedup.OutboxRow, err error) {
+	rows, err := s.db.QueryContext(ctx, sqltx.RowQuery("onceline_outbox", "ordering", quoted(topic), seq))
+	err = sqltx.Each(rows, err, sqltx.CollectRow(&row))
+	return row, err
+}
+
+// ReplaceParkedRow serves [dedup.DB.CorrectOutbox]. It reports whether the row was parked.
+func (s *Store) ReplaceParkedRow(ctx context.Context, topic string, row dedup.OutboxRow) (bool, error) {
+	replaced, err := sqltx.ReplaceParked(ctx, s, topic, row)
+	if replaced {
+		s.outbox.Restore(ctx, topic)
+	}
+	return replaced, err
+}

@@ -1,6 +1,8 @@
 package sqltx
 
 import (
+	"context"
+	"database/sql"
 	"fmt"
 	"strings"
 	"time"
@@ -65,4 +67,35 @@ func CollectEntries(entries *[]dedup.OutboxEntry) func(scan Scanner) error {
 		*entries = append(*entries, e)
 		return err
 	}
+}
+
+// RowQuery returns the query for [CollectRow]. The string arguments are as for [ListQuery].
+func RowQuery(table, key, topic string, seq int64) string {
+	return fmt.Sprintf("SELECT seq, id, %s, meta, body, at FROM %s WHERE topic = %s AND seq = %d", key, table, topic, seq)
+}
+
+// CollectRow returns a function that reads the result of [RowQuery] into r.
+func CollectRow(r *dedup.OutboxRow) func(scan Scanner) error {
+	return func(scan Scanner) error {
+		var id, key []byte
+		var at int64
+		err := scan(&r.Seq, &id, &key, &r.Meta, &r.Body, &at)
+		r.ID, r.Key, r.Time = string(id), string(key), time.UnixMicro(at)
+		return err
+	}
+}
+
+// ReplaceParked replaces a parked row's content and releases the row, in a database whose
+// placeholder is "?". It reports whether the row was parked.
+func ReplaceParked(ctx context.Context, store dedup.OutboxDriver[*sql.Tx], topic string, r dedup.OutboxRow) (bool, error) {
+	var n int64
+	err := store.Transact(ctx, func(tx *sql.Tx) error {
+		result, err := tx.ExecContext(ctx, `UPDATE onceline_outbox SET meta = ?, body = ?, state = 0, tried = NULL, due = NULL, reason = NULL
+			WHERE seq = ? AND topic = ? AND state = 2`, r.Meta, Blob(r.Body), r.Seq, topic)
+		if err == nil {
+			n, err = result.RowsAffected()
+		}
+		return err
+	})
+	return err == nil && n > 0, err
 }

@@ -1,0 +1,151 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/cmd/onceline/internal/cli"
+	"github.com/onceline/onceline/cmd/onceline/internal/database"
+	"github.com/onceline/onceline/cmd/onceline/internal/messages"
+	"github.com/onceline/onceline/conformance/report"
+)
+
+type relayHeldFlags struct {
+	from, schema, topic string
+	show, correct       int64
+	file                string
+	release, drop       []int64
+}
+
+func newRelayHeld() *cobra.Command {
+	var f relayHeldFlags
+	cmd := &cobra.Command{
+		Use:   "held --from DATABASE --topic TOPIC",
+		Short: "List, show, correct, release or drop held and parked outbox messages",
+		Long: `List the outbox messages that relays have stopped sending:
+
+  held     the broker may have stored the message, and its dedup window may have passed
+  parked   the broker rejected the message permanently
+
+Each line has the row number, state, ID, key, number of attempts and reason.
+
+--release sends a message again with the same ID. Releasing a held message may create a
+duplicate, which the consumer's inbox must catch. --drop deletes a message. Both unblock
+later messages of the same key.
+
+--show prints a whole message as JSON, in the format of "pub --json". --correct reads such a
+message from --file, replaces a parked row's body and headers with it, and releases the row.
+The message keeps its ID, its key and its place before the later messages of that key.
+
+Exit codes: 0 done; 1 a row number was not found, or the row to correct is not parked; 2 a wrong
+command line; 3 the database is unreachable.`,
+		Example: `  onceline relay held --from postgres://relay@db/shop --topic orders
+  onceline relay held --from shop.db --topic orders --release 17,18 --drop 23
+  onceline relay held --from shop.db --topic orders --show 17 > message.json
+  onceline relay held --from shop.db --topic orders --correct 17 --file message.json`,
+		Args: cobra.NoArgs,
+		RunE: f.run,
+	}
+	outboxFlags(cmd, &f.from, &f.schema, &f.topic)
+	cmd.Flags().Int64SliceVar(&f.release, "release", nil, "row numbers to send again")
+	cmd.Flags().Int64SliceVar(&f.drop, "drop", nil, "row numbers to delete")
+	cmd.Flags().Int64Var(&f.show, "show", 0, "print the message in this `row` as JSON")
+	cmd.Flags().Int64Var(&f.correct, "correct", 0, "replace the content of this parked `row`, and send it")
+	cmd.Flags().StringVar(&f.file, "file", "", "the corrected message as JSON; - is standard input")
+	cmd.MarkFlagsRequiredTogether("correct", "file")
+	cmd.MarkFlagsMutuallyExclusive("show", "correct", "release")
+	cmd.MarkFlagsMutuallyExclusive("show", "correct", "drop")
+	return cmd
+}
+
+// heldAtOnce is how many outbox rows a listing reads with one query.
+const heldAtOnce = 500
+
+func (f *relayHeldFlags) run(cmd *cobra.Command, _ []string) error {
+	ctx, stdout, stderr := cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr()
+	if f.topic == "" {
+		return errors.New(`relay held: --topic is missing; "onceline relay stats" lists the topics`)
+	}
+	box, err := database.OpenOutbox(ctx, f.from, f.schema, false, 1)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if err := box.Close(); err != nil {
+			fmt.Fprintf(stderr, "onceline: close: %v\n", err)
+		}
+	}()
+	if cmd.Flags().Changed("show") || cmd.Flags().Changed("correct") {
+		return f.runOnRow(cmd, box)
+	}
+	missing := 0
+	for _, c := range []struct {
+		what   string
+		seqs   []int64
+		change func(ctx context.Context, topic string, seqs ...int64) (int, error)
+	}{{"released", f.release, box.ReleaseOutbox}, {"dropped", f.drop, box.DropOutbox}} {
+		if len(c.seqs) == 0 {
+			continue
+		}
+		n, err := c.change(ctx, f.topic, c.seqs...)
+		if err != nil {
+			return cli.Classify(err)
+		}
+		missing += len(c.seqs) - n
+		fmt.Fprintf(stdout, "%s %d\n", c.what, n)
+	}
+	if missing > 0 {
+		fmt.Fprintf(stderr, "onceline: %d of the row numbers match no held or parked message\n", missing)
+		return cli.ExitCode(report.ExitDifference)
+	}
+	if len(f.release)+len(f.drop) > 0 {
+		return nil
+	}
+	for after := int64(-1); ; {
+		rows, err := box.StoppedOutbox(ctx, f.topic, after, heldAtOnce)
+		if err != nil {
+			return cli.Classify(err)
+		}
+		for _, r := range rows {
+			if _, err := fmt.Fprintf(stdout, "%d\t%v\t%q\t%q\t%d\t%s\n", r.Seq, r.State, r.ID, r.Key, r.Attempts, cli.OneLine(r.Reason)); err != nil {
+				return cli.Failed(err)
+			}
+			after = r.Seq
+		}
+		if len(rows) < heldAtOnce {
+			return nil
+		}
+	}
+}
+
+// runOnRow implements --show and --correct.
+func (f *relayHeldFlags) runOnRow(cmd *cobra.Command, box *database.Outbox) error {
+	var m broker.Message
+	var err error
+	out := []byte("corrected and released 1\n")
+	if cmd.Flags().Changed("show") {
+		if m, err = box.OutboxMessage(cmd.Context(), f.topic, f.show); err == nil {
+			out, err = messages.MarshalMessage(m, f.topic)
+		}
+	} else {
+		if m, err = messages.ReadOne(cmd.Context(), f.file, cmd.InOrStdin()); err != nil {
+			return fmt.Errorf("relay held: --file: %w", err)
+		}
+		err = box.CorrectOutbox(cmd.Context(), f.topic, f.correct, m)
+	}
+	if err == nil {
+		_, err = cmd.OutOrStdout().Write(cli.EscapeControls(out))
+	}
+	switch {
+	case errors.Is(err, broker.ErrNotFound), errors.Is(err, broker.ErrConflict):
+		fmt.Fprintf(cmd.ErrOrStderr(), "onceline: %v\n", err)
+		return cli.ExitCode(report.ExitDifference)
+	case err != nil:
+		return cli.Classify(err)
+	}
+	return nil
+}
