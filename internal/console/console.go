@@ -6,16 +6,19 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"sync"
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/dedup"
 )
 
 // Options configures a [Console].
@@ -28,6 +31,8 @@ type Options struct {
 	Faults Faults
 	// AllowChanges enables every request that changes a broker or the outbox.
 	AllowChanges bool
+	// ReadOnlyHint is a sentence that tells how to allow changes. The default names --allow-changes.
+	ReadOnlyHint string
 	// Token, if set, is required of every client. Without it, only loopback clients are served.
 	Token string
 	// Hosts are the names, in addition to localhost and IP addresses, by which clients with
@@ -78,6 +83,8 @@ type Console struct {
 	key      string // signs cookies and notices
 	mux      *http.ServeMux
 
+	outboxCounts cache[map[string]dedup.OutboxBacklog]
+
 	// ctx is the context of background work, which outlives the request that starts it.
 	ctx     context.Context
 	cancel  context.CancelFunc
@@ -87,6 +94,7 @@ type Console struct {
 
 // New returns a console. Call Close when it is no longer served.
 func New(o Options) *Console {
+	o.ReadOnlyHint = cmp.Or(o.ReadOnlyHint, "To make changes, start the console with --allow-changes.")
 	c := &Console{o: o, redactor: newRedactor(o.URLs, o.Token), key: rand.Text(), mux: http.NewServeMux()}
 	if o.Embedded && o.Token != "" {
 		c.key = o.Token
@@ -97,18 +105,17 @@ func New(o Options) *Console {
 	}
 	c.mux.Handle("GET /static/", http.FileServerFS(files))
 	c.handle("POST /sign-in", c.signIn)
+	c.handle("GET /{$}", c.showOverview)
 	if len(c.sources) > 0 {
-		c.handle("GET /{$}", c.showOverview)
 		c.handle("GET /dead-letters", c.showDeadLetters)
 		c.handle("POST /scan", c.startScan)
 		c.handle("POST /stop", c.stopJob)
 		c.handleChange("POST /dead-letters", c.changeDeadLetters)
-	} else {
-		c.handle("GET /{$}", func(r *request) error { return r.redirect("outbox") })
 	}
 	if o.Outbox != nil {
 		c.handle("GET /outbox", c.showOutbox)
 		c.handleChange("POST /outbox", c.changeOutbox)
+		c.handleStored("/outbox-row", outboxTitle, c.loadOutboxRow)
 	}
 	if o.Faults != nil {
 		c.handle("GET /publish", c.showPublish)
@@ -166,7 +173,8 @@ func (c *Console) inBackground(work func()) {
 type request struct {
 	*http.Request
 	w      http.ResponseWriter
-	source *source // the broker that the request names, or the first one; nil if there is none
+	upload io.ReadCloser // the body without the limit maxForm
+	source *source       // the broker that the request names, or the first one; nil if there is none
 }
 
 // statusError is an error with the HTTP status of its page.
@@ -200,7 +208,7 @@ func (c *Console) handle(pattern string, serve func(*request) error) {
 func (c *Console) handleChange(pattern string, serve func(*request) error) {
 	c.handle(pattern, func(r *request) error {
 		if !c.o.AllowChanges {
-			return statusErrorf(http.StatusForbidden, "This console is read-only. Start it with --allow-changes to make changes.")
+			return statusErrorf(http.StatusForbidden, "This console is read-only. %s", c.o.ReadOnlyHint)
 		}
 		return serve(r)
 	})
@@ -208,7 +216,8 @@ func (c *Console) handleChange(pattern string, serve func(*request) error) {
 
 // parse reads the form of r and selects its broker.
 func (c *Console) parse(r *request) error {
-	r.Body = http.MaxBytesReader(r.w, r.Body, maxForm)
+	// ParseForm does not read a multipart body. Its handler applies its own limit.
+	r.upload, r.Body = r.Body, http.MaxBytesReader(r.w, r.Body, maxForm)
 	if err := r.ParseForm(); err != nil {
 		return statusErrorf(http.StatusBadRequest, "The request is malformed, or larger than %d MiB.", maxForm>>20)
 	}

@@ -46,7 +46,7 @@ func (c *Console) showDeadLetters(r *request) error {
 	p := deadLettersPage{From: r.Form.Get("from"), ScanWarning: r.source.sideEffects().Scan}
 	if p.From == "" {
 		all := overviewPage{inventory: r.source.inventory(ctx), Filter: r.Form.Get("filter")}
-		all.DeadLetters = r.source.startTable(all.deadLetters, all.Filter)(ctx)
+		all.DeadLetters = r.source.startTable(all.deadLetters, all.Filter, hasMessages)(ctx)
 		c.render(r, http.StatusOK, "dead-letter-topics", deadLettersTitle, all)
 		return nil
 	}
@@ -62,7 +62,7 @@ func (c *Console) showDeadLetters(r *request) error {
 		}
 	}
 	if p.Running == nil {
-		p.Depth = r.source.startTable([]broker.Entity{from}, "")(ctx).Rows[0]
+		p.Depth = r.source.startTable([]broker.Entity{from}, "", hasMessages)(ctx)[0]
 	}
 	if l := p.Listing; l != nil && len(l.Reasons) > 0 {
 		p.Reason = &l.Reasons[max(0, slices.IndexFunc(l.Reasons, func(g reasonGroup) bool { return g.Key == r.Form.Get("reason") }))]

@@ -19,6 +19,7 @@ import (
 type outbox struct {
 	rows    []dedup.OutboxEntry
 	changes []string
+	body    string // of every row
 	silent  bool
 }
 
@@ -53,11 +54,49 @@ func (o *outbox) DropOutbox(_ context.Context, topic string, seqs ...int64) (int
 	return 1, nil
 }
 
+func (o *outbox) OutboxMessage(_ context.Context, _ string, seq int64) (broker.Message, error) {
+	return broker.Message{ID: o.rows[seq-1].ID, Body: []byte(o.body), Headers: broker.Headers{{Key: "tenant", Value: "acme"}}}, nil
+}
+
+func (o *outbox) CorrectOutbox(_ context.Context, topic string, seq int64, m broker.Message) error {
+	o.body, o.changes = string(m.Body), append(o.changes, fmt.Sprintf("correct %s %d %s %s", topic, seq, m.ID, m.Headers.Get("tenant")))
+	return nil
+}
+
+func TestParkedRowIsShownSavedAndCorrected(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		box := newOutbox()
+		box.body = "password=SECRET"
+		r, readOnly := newRig(t, console.Options{Outbox: box, AllowChanges: true}), newRig(t, console.Options{Outbox: box})
+		row := r.get("/outbox?topic=orders").find(`href="([^"]+)">big`)[0]
+		readOnly.get(row).want(200, "too large", "password=***", "!Save the body", "!version")
+		readOnly.post(row, "save=yes").want(403)
+		r.get("/outbox-row?topic=orders&row=2").want(200, "held", "!Correct and")
+		r.get("/outbox-row?topic=orders&row=999").want(404)
+
+		page := r.get(row).want(200, "tenant acme", "!SECRET", "!textarea")
+		if saved := r.post(row, "save=yes"); saved.html != box.body || !strings.HasPrefix(saved.header.Get("Content-Disposition"), "attachment") {
+			t.Errorf("saved %q with %v", saved.html, saved.header)
+		}
+		page.correct(row, "other", "").want(400, "Choose the file")
+		large := strings.Repeat("\xff\r\n", 400_000)
+		page.correct(row, "file", large).want(200, "Corrected and released row 3.")
+		page.correct(row, "file", "from a stale page").want(409)
+		if box.body != large || !slices.Equal(box.changes, []string{"correct orders 3 big acme"}) {
+			t.Errorf("the body has %d bytes after %v", len(box.body), box.changes)
+		}
+		if r.get(row).correct(row, "body", "a\r\nb").want(200); box.body != "a\nb" {
+			t.Errorf("the edited body is %q", box.body)
+		}
+	})
+}
+
 func TestOutboxRowsAreListedReleasedAndDropped(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		box := newOutbox()
 		r := newRig(t, console.Options{Brokers: []console.Broker{}, Outbox: box, AllowChanges: true})
-		r.get(r.get("/").want(303).header.Get("Location")).want(200, "orders 1 1m 0s 100 1 1", "!Overview")
+		r.get("/").want(200, "1 parked row orders", "!Topics and groups")
+		r.get("/outbox").want(200, "orders 1 1m 0s 100 1 1")
 		r.get("/outbox?topic=orders&status=parked").want(200, "big too large parked", "!lost", "!Next page")
 		r.get("/outbox?topic=orders&status=sent").want(400)
 		page := r.get("/outbox?topic=orders").want(200, "<b>lost no response held", "!<b>lost", "later100", "!later101")

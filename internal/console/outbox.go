@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -8,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
 )
 
@@ -16,6 +18,8 @@ type Outbox interface {
 	dedup.OutboxInspector
 	ReleaseOutbox(ctx context.Context, topic string, seqs ...int64) (int, error)
 	DropOutbox(ctx context.Context, topic string, seqs ...int64) (int, error)
+	OutboxMessage(ctx context.Context, topic string, seq int64) (broker.Message, error)
+	CorrectOutbox(ctx context.Context, topic string, seq int64, m broker.Message) error
 }
 
 const (
@@ -121,6 +125,7 @@ func (c *Console) changeOutbox(r *request) error {
 	for _, e := range p.Rows { // a dropped row's number no longer identifies its message
 		c.logf(r.RemoteAddr, "outbox: %s row %d of %q: message %q", action, e.Seq, topic, e.ID)
 	}
+	defer c.outboxCounts.expire()
 	n, err := change(ctx, topic, seqs...)
 	if err != nil {
 		c.logf(r.RemoteAddr, "outbox: %s rows %v of %q: failed: %v", action, seqs, topic, err)
@@ -132,4 +137,31 @@ func (c *Console) changeOutbox(r *request) error {
 		result += fmt.Sprintf(" %d of the selected rows were no longer held or parked.", len(seqs)-n)
 	}
 	return r.redirect("outbox", "topic", topic, "status", r.Form.Get("status"), "done", c.notice(result))
+}
+
+func (c *Console) loadOutboxRow(ctx context.Context, r *request) (m storedMessage, err error) {
+	topic := r.Form.Get("topic")
+	seq, err := strconv.ParseInt(r.Form.Get("row"), 10, 64)
+	if err != nil {
+		return m, statusErrorf(http.StatusBadRequest, "The row is not a number.")
+	}
+	rows, err := c.o.Outbox.ListOutbox(ctx, dedup.OutboxQuery{Topic: topic, After: seq - 1, Limit: 1})
+	if err != nil || len(rows) == 0 || rows[0].Seq != seq {
+		return m, cmp.Or(err, broker.ErrNotFound)
+	}
+	e := rows[0]
+	m.Place, m.Next = fmt.Sprintf("Outbox of %s, row %d, %s", topic, seq, e.Status), "send"
+	m.Reason, m.Attempts = e.Reason, e.Attempts
+	m.Message, err = c.o.Outbox.OutboxMessage(ctx, topic, seq)
+	if e.Status == dedup.RowParked {
+		m.correct = func(ctx context.Context, body []byte) error {
+			defer c.outboxCounts.expire()
+			m.Body = body
+			if err := c.o.Outbox.CorrectOutbox(ctx, topic, seq, m.Message); err != nil {
+				return err
+			}
+			return r.redirect("outbox", "topic", topic, "done", c.notice(fmt.Sprintf("Corrected and released row %d.", seq)))
+		}
+	}
+	return m, err
 }

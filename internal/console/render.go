@@ -34,6 +34,7 @@ type page struct {
 	Title, Notice   string
 	Broker, Address string
 	Tabs, Brokers   []tab
+	ReadOnlyHint    string
 	CanChange       bool
 	Data            any
 	request         *request
@@ -52,7 +53,7 @@ func (p page) Link(name string, parameters ...string) string {
 // render writes the named template as a page under the tab with that title.
 func (c *Console) render(r *request, status int, name, title string, data any) {
 	notice, _ := c.verify("notice", r.Form.Get("done"))
-	p := page{Title: title, Notice: notice, CanChange: c.o.AllowChanges, Data: data, request: r}
+	p := page{Title: title, Notice: notice, CanChange: c.o.AllowChanges, ReadOnlyHint: c.o.ReadOnlyHint, Data: data, request: r}
 	if !c.isSignedIn(r.Request) {
 		c.executeTemplate(r.w, status, name, p)
 		return
@@ -62,7 +63,7 @@ func (c *Console) render(r *request, status int, name, title string, data any) {
 		title, page string
 		shown       bool
 	}{
-		{"Overview", "", len(c.sources) > 0},
+		{"Overview", "", true},
 		{"Dead letters", "dead-letters", len(c.sources) > 0},
 		{"Outbox", "outbox", c.o.Outbox != nil},
 		{"Publish", "publish", c.o.Faults != nil},

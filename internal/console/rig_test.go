@@ -4,6 +4,7 @@ import (
 	"context"
 	"html"
 	"io"
+	"mime/multipart"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -189,8 +190,8 @@ func (r *rig) request(method, target, form string, headers ...string) response {
 func (r *rig) get(target string) response { return r.request(http.MethodGet, target, "") }
 
 // post submits a form and follows the redirect.
-func (r *rig) post(target, form string) response {
-	res := r.request(http.MethodPost, target, form)
+func (r *rig) post(target, form string, headers ...string) response {
+	res := r.request(http.MethodPost, target, form, headers...)
 	if res.status == http.StatusSeeOther {
 		return r.get(res.header.Get("Location"))
 	}
@@ -250,6 +251,24 @@ func (p response) confirm(more string) response {
 		form += "&" + name + "=" + p.find(`type="hidden" name="\w+" value="(\d+)"`)[i]
 	}
 	return p.rig.post(p.find(`id="confirm"[^>]* action="([^"]+)"`)[0], form)
+}
+
+// correct submits the correction form of a message's page, with content in the named field.
+func (p response) correct(target, field, content string) response {
+	p.rig.Helper()
+	var body strings.Builder
+	form := multipart.NewWriter(&body)
+	check(p.rig.T, form.WriteField("version", p.find(`name="version" value="(\w+)"`)[0]))
+	if field == "file" {
+		file, err := form.CreateFormFile(field, "message.body")
+		check(p.rig.T, err)
+		_, err = io.WriteString(file, content)
+		check(p.rig.T, err)
+	} else {
+		check(p.rig.T, form.WriteField(field, content))
+	}
+	check(p.rig.T, form.Close())
+	return p.rig.post(target, body.String(), "Content-Type", form.FormDataContentType())
 }
 
 // hang blocks until ctx ends.

@@ -25,6 +25,7 @@ type reading[T any] struct {
 type cache[T any] struct {
 	mu      sync.Mutex
 	latest  reading[T]
+	expired bool          // the console has changed the data since the latest query began
 	running chan struct{} // closed when the query in progress ends; nil if there is none
 }
 
@@ -34,16 +35,22 @@ func (c *cache[T]) get() reading[T] {
 	return c.latest
 }
 
+func (c *cache[T]) expire() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.expired = true
+}
+
 // refresh starts the query in the background, unless one is in progress or the last result is
 // a success that is younger than maxAge. After an error, the previous Value remains.
 func (c *cache[T]) refresh(console *Console, maxAge time.Duration, query func() (T, error)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.running != nil || c.latest.Err == nil && !c.latest.At.IsZero() && time.Since(c.latest.At) < maxAge {
+	if c.running != nil || !c.expired && c.latest.Err == nil && !c.latest.At.IsZero() && time.Since(c.latest.At) < maxAge {
 		return
 	}
 	done := make(chan struct{})
-	c.running = done
+	c.running, c.expired = done, false
 	console.inBackground(func() {
 		defer close(done)
 		value, err := query()
@@ -240,20 +247,34 @@ type sample struct {
 	waiting broker.Figure[int64]
 }
 
-// startBacklogQueries starts a backlog query for each entity whose last result is out of date, and returns
-// their gauges. A topic without groups has a nil gauge.
-func (s *source) startBacklogQueries(entities []broker.Entity) []*gauge {
+// startBacklogQueries queries the shown rows of t whose last result is out of date, and the
+// hidden rows whose turn has come. It returns their gauges.
+func (s *source) startBacklogQueries(t table) (gauges []*gauge) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.gauges, func(_ string, g *gauge) bool { return time.Since(g.viewed) > trendLength })
-	gauges := make([]*gauge, len(entities))
-	for i, e := range entities {
-		if isBareTopic(e) {
+	viewed := func(r row) time.Time {
+		if g := s.gauges[entityKey(r.entity)]; g != nil {
+			return g.viewed
+		}
+		return time.Time{}
+	}
+	var due []row
+	turns := maxRows
+	for _, r := range t[len(t.Rows()):] {
+		if age := time.Since(viewed(r)); age < s.interval {
+			turns--
+		} else if age >= 6*s.interval && !r.NoGroups {
+			due = append(due, r)
+		}
+	}
+	slices.SortStableFunc(due, func(a, b row) int { return viewed(a).Compare(viewed(b)) })
+	for _, r := range slices.Concat(t.Rows(), due[:min(len(due), max(turns, 0))]) {
+		if r.NoGroups {
 			continue
 		}
-		g := cmp.Or(s.gauges[entityKey(e)], new(gauge))
-		s.gauges[entityKey(e)], gauges[i], g.viewed = g, g, time.Now()
-		g.refresh(s.console, s.interval-time.Second, func() (broker.Backlog, error) { return s.sampleBacklog(e, g) })
+		g := cmp.Or(s.gauges[entityKey(r.entity)], new(gauge))
+		s.gauges[entityKey(r.entity)], gauges, g.viewed = g, append(gauges, g), time.Now()
+		g.refresh(s.console, s.interval-time.Second, func() (broker.Backlog, error) { return s.sampleBacklog(r.entity, g) })
 	}
 	return gauges
 }
