@@ -71,6 +71,8 @@ func (t *consoleTab) watchBacklog(conn broker.Conn) {
 	t.step(func() error { return publish(t.ctx, conn, "payments", numbered("more-", 600)...) })
 	t.see("payments ledger 1,800")
 	t.until("window.notReloaded && document.querySelector('.trend .line')")
+	t.see("Needs attention")
+	t.see("1 parked row orders")
 	t.inspect("overview")
 }
 
@@ -79,14 +81,14 @@ func (t *consoleTab) repairDeadLetters() {
 	t.see("Scan to see the messages")
 	t.click("#scan button")
 	t.see("customer * has no billing address 13")
-	t.until("document.querySelector('[value=delete]').disabled")
+	t.until("document.querySelector('.tools [value=delete]').disabled")
 	t.click(".messages li:nth-child(1) > input")
 	t.click(".messages li:nth-child(2) > input")
 	t.click(".messages li:nth-child(2) summary")
 	t.see(`"customer": "c-3121"`)
 	t.see("2 selected")
 	t.inspect("dead-letters")
-	t.click("[value=redrive]")
+	t.click(".tools [value=redrive]")
 	t.see("Redrive 2 messages from orders.dead?")
 	t.inspect("confirm-redrive")
 	t.click("[name=confirmed]")
@@ -95,12 +97,17 @@ func (t *consoleTab) repairDeadLetters() {
 	t.click(".reasons a:nth-of-type(3)")
 	t.see("Select the 2 shown")
 	t.click("[data-all]")
-	t.click("[value=delete]")
+	t.click(".tools [value=delete]")
 	t.see("Delete 2 messages from orders.dead?")
 	t.click("[name=confirmed]")
 	t.see("Deleted 2 messages.")
 	t.click("#scan button")
 	t.see("read 19 messages")
+	t.click(".all [value=redrive]")
+	t.see("11 in the scan")
+	t.inspect("confirm-reason")
+	t.click("[name=confirmed]")
+	t.see("Redrove 11 messages.")
 }
 
 func (t *consoleTab) viewHostileMessages(url string) {
@@ -114,7 +121,7 @@ func (t *consoleTab) viewHostileMessages(url string) {
 	t.see("only the start is shown")
 	t.inspect("hostile-messages")
 	t.click("[data-all]")
-	t.click("[value=delete]")
+	t.click(".tools [value=delete]")
 	t.see("Delete 4 messages")
 	t.inspect("hostile-confirm")
 	t.click("#confirm a.button")
@@ -140,6 +147,17 @@ func (t *consoleTab) repairOutbox() {
 	t.click("[name=confirmed]")
 	t.see("Released 1 row.")
 	t.see("order-10502 waiting")
+
+	t.click(`.bar nav a`)
+	t.click(`#problems a[href$="parked&topic=refunds"]`)
+	t.click(`a[href^="./outbox-row"]`)
+	t.see("Corrected body")
+	t.inspect("outbox-row")
+	t.fill("body", "corrected")
+	t.click("#correct button")
+	t.see("Corrected and released row 5.")
+	t.click(`a[href^="./outbox-row"]`)
+	t.see("text, 9 B corrected")
 }
 
 // postFromAnotherOrigin submits a form from another port, to which the browser adds the cookie.
@@ -194,7 +212,7 @@ func (t *consoleTab) scanSlowBroker(url string) {
 	t.until("document.querySelector('progress, #selection')")
 	t.step(func() error { return t.shot(t.ctx, "scanning-desktop") })
 	t.run(`return fetch("faults?broker=nats", {method: "POST", body: new URLSearchParams("remove=2")})`)
-	t.until("document.querySelector('[value=delete]').disabled")
+	t.until("document.querySelector('.tools [value=delete]').disabled")
 	t.click("[data-all]")
 	t.see("4 selected")
 }

@@ -156,7 +156,10 @@ func fillOutbox(ctx context.Context, path string) error {
 		err := out.AddTx(ctx, tx, broker.Message{ID: "order-10502", Key: "c-3114"}, broker.Message{ID: markup, Key: markup, Body: make([]byte, 2<<20)},
 			broker.Message{ID: "order-10511", Key: "c-3114"}, broker.Message{ID: "reminder-88", NotBefore: time.Now().Add(time.Hour)})
 		if err == nil {
-			_, err = tx.ExecContext(ctx, "UPDATE onceline_outbox SET state = seq, attempts = 1, reason = iif(seq = 1, 'the dedup window has passed', ?) WHERE seq <= 2", markup)
+			err = dedup.NewOutbox(store, "refunds", dedup.OutboxOptions{}).AddTx(ctx, tx, broker.Message{ID: "refund-7", Body: []byte(markup)})
+		}
+		if err == nil {
+			_, err = tx.ExecContext(ctx, "UPDATE onceline_outbox SET state = min(seq, 2), attempts = 1, reason = iif(seq = 1, 'the dedup window has passed', ?) WHERE seq IN (1, 2, 5)", markup)
 		}
 		return err
 	})

@@ -90,7 +90,7 @@ func (c *Console) startScan(r *request) error {
 		}
 		note = ", which republishes the messages if it is a quorum queue"
 	}
-	err = r.source.startJob(name, "Scanning", r.source.jobOf(name), func(ctx context.Context, conn broker.Conn, progress func(int64)) jobResult {
+	err = r.source.startJob(name, &job{Title: "Scanning"}, r.source.jobOf(name), func(ctx context.Context, conn broker.Conn, progress func(int64)) jobResult {
 		l, err := c.scan(ctx, conn, from, search, limit, progress)
 		if err != nil {
 			return jobResult{Problems: []string{"The messages can't be listed: " + c.errorText(err)}}

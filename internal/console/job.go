@@ -20,7 +20,9 @@ const (
 // job is a scan, redrive or delete that runs in the background. Each dead-letter entity has
 // at most one at a time, because on some brokers a scan hides messages from other scans.
 type job struct {
-	Title   string // such as "Scanning"
+	Title   string       // such as "Scanning"
+	Total   int64        // the messages to change, or 0 if that is unknown
+	Changed atomic.Int64 // counted only by a change of a whole reason
 	started time.Time
 	scanned atomic.Int64
 	stop    context.CancelCauseFunc
@@ -77,8 +79,8 @@ func (s *source) jobOf(name string) *job {
 	return s.jobs[name]
 }
 
-// startJob starts a job in place of previous, which must still be the entity's latest job.
-func (s *source) startJob(name, title string, previous *job, do jobFunc) error {
+// startJob starts j in place of previous, which must still be the entity's latest job.
+func (s *source) startJob(name string, j, previous *job, do jobFunc) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.jobs[name] != previous || previous != nil && !previous.finished() {
@@ -88,7 +90,7 @@ func (s *source) startJob(name, title string, previous *job, do jobFunc) error {
 		return statusErrorf(http.StatusConflict, "%d scans or changes are in progress on this broker. Wait for one, or stop it.", maxJobs)
 	}
 	ctx, stop := context.WithCancelCause(s.console.ctx)
-	j := &job{Title: title, started: time.Now(), stop: stop, done: make(chan struct{})}
+	j.started, j.stop, j.done = time.Now(), stop, make(chan struct{})
 	s.jobs[name] = j
 	s.console.inBackground(func() {
 		defer close(j.done)

@@ -61,7 +61,7 @@ func (c *Console) changeDeadLetters(r *request) error {
 	p := &repair{Action: r.Form.Get("action"), From: entityName(from), Reason: r.Form.Get("reason"), Topic: strings.TrimSpace(r.Form.Get("topic")),
 		source: r.source, entity: from, client: r.RemoteAddr}
 	title := map[string]string{"redrive": "Redriving", "delete": "Deleting"}[p.Action]
-	if title == "" || len(r.Form["message"]) == 0 {
+	if title == "" || r.Form.Has("message") == r.Form.Has("all") {
 		return statusErrorf(http.StatusBadRequest, "Select at least one message, then choose Redrive or Delete.")
 	}
 	current := false
@@ -74,11 +74,14 @@ func (c *Console) changeDeadLetters(r *request) error {
 	if !current {
 		return statusErrorf(http.StatusConflict, "The list has changed since you selected these messages, so nothing was done. Open the list again.")
 	}
+	if r.Form.Has("all") {
+		return c.changeReason(r, p, title, previous)
+	}
 	if r.Form.Get("confirmed") == "" || p.NeedsTopic() && p.Topic == "" {
 		c.render(r, http.StatusOK, "confirm-dead-letters", deadLettersTitle, p)
 		return nil
 	}
-	if err := r.source.startJob(p.From, title, previous, p.run); err != nil {
+	if err := r.source.startJob(p.From, &job{Title: title}, previous, p.run); err != nil {
 		return err
 	}
 	return r.redirect("dead-letters", "from", p.From, "reason", p.Reason)
@@ -95,10 +98,7 @@ func (p *repair) run(ctx context.Context, conn broker.Conn, progress func(int64)
 	var removed []*message
 	certain := true
 	for _, topic := range slices.Sorted(maps.Keys(byTopic)) {
-		what := fmt.Sprintf("%s: %s from %q", p.source.Name, p.Action, p.From)
-		if topic != "" {
-			what += fmt.Sprintf(" to %q", topic)
-		}
+		what := p.describe(topic)
 		done, problems, err := p.apply(ctx, conn, topic, byTopic[topic], progress, func(m *message, stays error) {
 			c.logf(p.client, "%s: message %q: %s", what, m.ID, cmp.Or(c.errorText(stays), "ok"))
 		})
@@ -111,7 +111,7 @@ func (p *repair) run(ctx context.Context, conn broker.Conn, progress func(int64)
 		removed = append(removed, done...)
 	}
 	if len(removed) > 0 {
-		o.Success = map[string]string{"redrive": "Redrove ", "delete": "Deleted "}[p.Action] + plural(int64(len(removed)), "message") + "."
+		o.Success = p.success(int64(len(removed)))
 	}
 	if certain {
 		o.Listing = p.Listing.without(removed)
@@ -133,8 +133,7 @@ func (p *repair) apply(ctx context.Context, conn broker.Conn, topic string, mess
 	var found []*message // matched, and not reported yet
 	missing := int64(len(messages))
 	o := deadletter.Options{
-		AnySource: true, // the user has confirmed each destination
-		Limit:     missing,
+		Limit: missing,
 		Filter: deadletter.Filter{Match: func(m *broker.DeadLetteredMessage) bool {
 			f := fingerprintOf(m)
 			if len(unfound[f]) == 0 {
@@ -156,11 +155,7 @@ func (p *repair) apply(ctx context.Context, conn broker.Conn, topic string, mess
 		},
 		Progress: func(r deadletter.Result) { progress(r.Scanned) },
 	}
-	if topic == "" {
-		_, err = deadletter.Delete(ctx, conn, p.entity, o)
-	} else {
-		_, err = deadletter.Redrive(ctx, conn, p.entity, topic, o)
-	}
+	_, err = p.remove(ctx, conn, topic, o)
 	if err != nil && !errors.Is(err, broker.ErrIncomplete) {
 		return done, problems, causeOf(ctx, err)
 	}
@@ -169,4 +164,26 @@ func (p *repair) apply(ctx context.Context, conn broker.Conn, topic string, mess
 		problems = append(problems, fmt.Sprintf("Could not find %s of the selected messages. %s", formatCount(missing), why))
 	}
 	return done, problems, nil
+}
+
+// remove redrives the messages that o selects to topic, or deletes them if topic is empty.
+func (p *repair) remove(ctx context.Context, conn broker.Conn, topic string, o deadletter.Options) (deadletter.Result, error) {
+	if topic == "" {
+		return deadletter.Delete(ctx, conn, p.entity, o)
+	}
+	o.AnySource = true // the user has confirmed each destination
+	return deadletter.Redrive(ctx, conn, p.entity, topic, o)
+}
+
+// describe names the pass for one destination in the log.
+func (p *repair) describe(topic string) string {
+	what := fmt.Sprintf("%s: %s from %q", p.source.Name, p.Action, p.From)
+	if topic != "" {
+		what += fmt.Sprintf(" to %q", topic)
+	}
+	return what
+}
+
+func (p *repair) success(n int64) string {
+	return map[string]string{"redrive": "Redrove ", "delete": "Deleted "}[p.Action] + plural(n, "message") + "."
 }

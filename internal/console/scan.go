@@ -45,6 +45,22 @@ type reasonGroup struct {
 	Messages []*message // the first ones
 
 	firstReason string // empty once the group has different reasons
+	pattern     string
+	topics      []string // the first maxReasons source topics; "" stands for an unknown one
+}
+
+// includes reports whether the group's title covers a reason.
+func (g *reasonGroup) includes(reason string) bool {
+	return reasonPattern(reason) == g.pattern && (g.firstReason == "" || g.firstReason == reason[:min(len(reason), 2*maxReason)])
+}
+
+// destinationOf returns the topic in which m failed. It returns "" if the topic is unknown, or
+// longer than any broker allows.
+func destinationOf(m *broker.DeadLetteredMessage) string {
+	if len(m.SourceTopic) > maxTopic {
+		return ""
+	}
+	return strings.Clone(m.SourceTopic)
 }
 
 // message is the part of a dead-lettered message that the console shows.
@@ -58,8 +74,7 @@ type message struct {
 	MoreHeaders             int
 	Body                    body
 
-	// destination is the exact source topic, which SourceTopic may show in part. It is empty if
-	// the topic is unknown, or longer than any broker allows.
+	// destination is the exact source topic, which SourceTopic may show in part.
 	destination string
 	fingerprint fingerprint
 }
@@ -84,10 +99,7 @@ func fingerprintOf(m *broker.DeadLetteredMessage) fingerprint {
 func (c *Console) describeMessage(m *broker.DeadLetteredMessage, number int) *message {
 	d := &message{Number: number, ID: c.sanitizeLine(m.ID, maxName), Key: c.sanitizeLine(m.Key, maxName), Reason: c.sanitizeLine(m.Reason, maxError),
 		Source: c.sanitizeLine(m.Source, maxName), SourceTopic: c.sanitizeLine(m.SourceTopic, maxTopic), Attempts: m.Attempts,
-		Time: m.Time, FailedAt: m.FailedAt, Body: c.describeBody(m.Body), fingerprint: fingerprintOf(m)}
-	if len(m.SourceTopic) <= maxTopic {
-		d.destination = strings.Clone(m.SourceTopic)
-	}
+		Time: m.Time, FailedAt: m.FailedAt, Body: c.describeBody(m.Body), destination: destinationOf(m), fingerprint: fingerprintOf(m)}
 	size := 0
 	for _, h := range m.Headers {
 		if size > maxHeaders {
@@ -116,11 +128,14 @@ func (c *Console) scan(ctx context.Context, conn broker.Conn, from broker.Entity
 		}
 		l.Scanned++
 		progress(l.Scanned)
-		if !strings.Contains(m.ID, search) && !c.showsText(m.Reason, search) {
+		if !c.matchesSearch(&m, search) {
 			return true
 		}
 		l.Matched++
 		g := c.groupOf(l, indexes, m.Reason)
+		if topic := destinationOf(&m); len(g.topics) < maxReasons && !slices.Contains(g.topics, topic) {
+			g.topics = append(g.topics, topic)
+		}
 		if g.Count++; len(g.Messages) < minPerReason || len(g.Messages) < maxPerReason && kept < maxMessages {
 			g.Messages = append(g.Messages, c.describeMessage(&m, kept))
 			kept++
@@ -138,10 +153,10 @@ func (c *Console) scan(ctx context.Context, conn broker.Conn, from broker.Entity
 	return l, nil
 }
 
-// showsText reports whether reason contains search outside its passwords. Otherwise, a user
-// could guess a hidden password character by character.
-func (c *Console) showsText(reason, search string) bool {
-	return strings.Contains(reason, search) && strings.Contains(c.Redact(reason), search)
+// matchesSearch reports whether the ID of m contains search, or its reason does outside its
+// passwords. Otherwise, a user could guess a hidden password character by character.
+func (c *Console) matchesSearch(m *broker.DeadLetteredMessage, search string) bool {
+	return strings.Contains(m.ID, search) || strings.Contains(m.Reason, search) && strings.Contains(c.Redact(m.Reason), search)
 }
 
 // groupOf returns the group of l for a reason, and adds it if it is missing.
@@ -151,7 +166,7 @@ func (c *Console) groupOf(l *listing, indexes map[string]int, reason string) *re
 	switch {
 	case !found && len(l.Reasons) < maxReasons:
 		i, indexes[pattern] = len(l.Reasons), len(l.Reasons)
-		l.Reasons = append(l.Reasons, reasonGroup{Key: fmt.Sprint(i), Title: cmp.Or(c.sanitizeLine(reason, maxReason), "(no reason)"), firstReason: strings.Clone(reason)})
+		l.Reasons = append(l.Reasons, reasonGroup{Key: fmt.Sprint(i), Title: cmp.Or(c.sanitizeLine(reason, maxReason), "(no reason)"), pattern: pattern, firstReason: strings.Clone(reason)})
 	case !found:
 		if i = maxReasons; len(l.Reasons) == maxReasons {
 			l.Reasons = append(l.Reasons, reasonGroup{Key: "other", Title: "(all other reasons)"})

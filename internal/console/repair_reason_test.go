@@ -1,0 +1,56 @@
+package console_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/bubbletest"
+	"github.com/onceline/onceline/internal/console"
+)
+
+// chooseAll presses the button that applies action to the whole reason.
+func (p response) chooseAll(action string) response {
+	p.rig.Helper()
+	return p.rig.post(p.find(`id="all"[^>]* action="([^"]+)"`)[0], "action="+action)
+}
+
+func TestWholeReasonIsRedrivenBeyondTheScan(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		r := newRig(t, console.Options{AllowChanges: true})
+		for i := range 130 {
+			r.deadLetter(fmt.Sprint("no customer c-10", i), fmt.Sprint("m", i))
+		}
+		r.deadLetter("no customer at all", "other")
+		refunds := broker.Entity{Topic: "refunds", Group: "billing", DeadLetter: billing.DeadLetter}
+		check(t, r.conn.Ensure(t.Context(), refunds))
+		r.publish("refunds", broker.Message{ID: "refund"})
+		r.fail(refunds, "no customer c-77")
+
+		// A title without a wildcard covers only that reason.
+		r.post(scanPath, "limit=1").chooseAll("delete").want(200, "Reason no customer c-100 ").confirm("").want(200, "Deleted 1 message.")
+		r.post(scanPath, "search=m12").chooseAll("delete").want(200, "Only with m12").confirm("").want(200, "Deleted 11 messages.")
+		question := r.post(scanPath, "limit=10").chooseAll("redrive").want(200, "no customer *", "all that it did not reach", "Source topics orders", "!refunds")
+		question.confirm("").want(200, "Redrove 118 messages.", "Left 1 message with this reason from other topics")
+		question.confirm("").want(409)
+		r.wantDead("other:no customer at all", "refund:no customer c-77")
+		r.get("/").want(200, "orders billing 118")
+	})
+}
+
+func TestChangeOfAWholeReasonShowsProgressAndStops(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		r := newRig(t, console.Options{AllowChanges: true})
+		r.inspector.scan = func(ctx context.Context, scan broker.DeadLetterScan) error {
+			if err := scan.Visit(make([]broker.DeadLetteredMessage, 2), make([]bool, 2)); err != nil || scan.Removes {
+				return hang(ctx)
+			}
+			return scan.Visit(make([]broker.DeadLetteredMessage, 3), make([]bool, 3))
+		}
+		list := r.post(scanPath, "")
+		list.chooseAll("redrive").confirm("").want(200, "whose source topic is unknown")
+		list.chooseAll("delete").confirm("").want(200, "2 of 5 done").find(`(max="5" value="2")`)
+		r.post("/stop?from=orders.dead", "").want(200, "ended early, after at most 2 messages", "stopped on request", "!Deleted")
+	})
+}
