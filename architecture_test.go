@@ -48,6 +48,7 @@ func list(t *testing.T, args ...string) []listed {
 // below it, and "external" is any other module. The compiler keeps an adapter out of
 // another adapter's internal packages.
 var rules = []struct{ packages, imports string }{
+	{".", "broker/... dedup dedup/otel internal/claimfirst internal/console internal/failed internal/receiveloop internal/sleep internal/sqlstore external"},
 	{"broker/boundary", ""},
 	{"broker", "internal/handover internal/receiveloop"},
 	{"broker/otel", "broker external"},
@@ -76,10 +77,10 @@ var rules = []struct{ packages, imports string }{
 	{"localstack", "external"},
 	{"localstack/...", "localstack/internal/... localstack/fault localstack/clock localstack/entity localstack/memnet localstack/rabbitmq/amqp localstack/servicebus/amqp external"},
 
-	{"dedup/internal/servertest", "localstack/..."},
-	{"dedup/mysql dedup/postgres dedup/sqlite dedup/redis dedup/otel", "broker dedup dedup/internal/... external"},
+	{"internal/testing/servertest", "localstack/..."},
+	{"dedup/mysql dedup/postgres dedup/sqlite dedup/redis dedup/otel", "broker dedup dedup/internal/... internal/claimfirst internal/sqlstore external"},
 	{"dedup/audit", "internal/input"},
-	{"dedup/...", "broker dedup dedup/internal/claimfirst dedup/internal/interrupt dedup/internal/relayhub internal/idshape internal/origin internal/receiveloop internal/sleep"},
+	{"dedup/...", "broker dedup internal/claimfirst dedup/internal/interrupt dedup/internal/relayhub internal/idshape internal/origin internal/receiveloop internal/sleep"},
 	{"bridge pipeline", "broker broker/boundary dedup internal/handover internal/origin internal/receiveloop internal/sleep"},
 	{"pipeline/otel", "pipeline external"},
 	{"deadletter", "bridge broker"},
@@ -87,6 +88,8 @@ var rules = []struct{ packages, imports string }{
 	{"internal/console", "broker deadletter dedup internal/failed"},
 	{"internal/input", "external"},
 	{"internal/origin", "broker internal/idshape"},
+	{"internal/sqlstore", "broker dedup"},
+	{"internal/failed", "broker dedup internal/claimfirst internal/sleep internal/sqlstore"},
 	{"internal/transfer", "broker"},
 	{"internal/throttle", "internal/sleep"},
 	{"internal/chaos", "adapters/... broker/boundary localstack localstack/fault"},
@@ -112,7 +115,7 @@ func TestImports(t *testing.T) {
 	for _, p := range list(t, "./...") {
 		name, below := strings.CutPrefix(p.ImportPath, module+"/")
 		if !below {
-			continue
+			name = "."
 		}
 		i := slices.IndexFunc(rules, func(r struct{ packages, imports string }) bool { return matches(r.packages, name) })
 		if i < 0 {
@@ -162,6 +165,16 @@ func TestOneAdapterOneSDK(t *testing.T) {
 	}
 	if adapters < 7 {
 		t.Fatalf("found %d adapters", adapters)
+	}
+}
+
+func TestRootPackageLinksNoAdapterAndNoDatabaseDriver(t *testing.T) {
+	for _, d := range list(t, ".")[0].Deps {
+		for _, banned := range []string{module + "/adapters", module + "/localstack", "github.com/jackc/", "github.com/go-sql-driver/", "modernc.org/"} {
+			if strings.HasPrefix(d, banned) {
+				t.Errorf("package onceline links %s", d)
+			}
+		}
 	}
 }
 

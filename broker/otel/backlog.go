@@ -148,7 +148,7 @@ func registerBacklogGauges(m metric.Meter, pollers []*backlogPoller) (metric.Reg
 	messages, err1 := m.Int64ObservableGauge("onceline.backlog.messages", metric.WithUnit("{message}"),
 		metric.WithDescription("Number of messages that a group has not settled."))
 	deadLetters, err2 := m.Int64ObservableGauge("onceline.dead_letter.messages", metric.WithUnit("{message}"),
-		metric.WithDescription("Number of messages in a dead-letter topic."))
+		metric.WithDescription("Number of dead letters."))
 	up, err3 := m.Int64ObservableGauge("onceline.backlog.up",
 		metric.WithDescription("1 if the last query for a backlog succeeded, otherwise 0."))
 	oldestAge, err4 := m.Float64ObservableGauge("onceline.backlog.oldest_age", metric.WithUnit("s"),

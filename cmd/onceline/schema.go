@@ -1,22 +1,27 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/mysql"
 	"github.com/onceline/onceline/dedup/postgres"
 	"github.com/onceline/onceline/dedup/sqlite"
+	"github.com/onceline/onceline/internal/failed"
+	"github.com/onceline/onceline/internal/sqlstore"
 )
 
 type schemaFlags struct {
 	schema         string
 	after, version int
+	service        bool
 }
 
 func newSchema() *cobra.Command {
@@ -39,6 +44,9 @@ The service then needs no DDL permission, not even for maintenance.`,
 			}
 			steps, err := f.migrations(args[0], cmd.Flags().Changed("version"))
 			printMigrations(cmd.OutOrStdout(), steps)
+			if err == nil && f.service {
+				f.printServiceTable(cmd.OutOrStdout(), args[0])
+			}
 			return err
 		},
 	}
@@ -46,6 +54,7 @@ The service then needs no DDL permission, not even for maintenance.`,
 	flags.StringVar(&f.schema, "schema", "", "PostgreSQL schema of the tables, which must exist (default public)")
 	flags.IntVar(&f.version, "version", 0, "print only this migration")
 	flags.IntVar(&f.after, "after", 0, "print the migrations that a database of this version lacks")
+	flags.BoolVar(&f.service, "service", false, "add the table of failed messages, which package onceline needs")
 	cmd.MarkFlagsMutuallyExclusive("version", "after")
 	return cmd
 }
@@ -72,6 +81,19 @@ func (f *schemaFlags) migrations(database string, one bool) ([]dedup.Migration, 
 		return steps[f.version-1 : f.version], nil
 	}
 	return steps[f.after:], nil
+}
+
+// printServiceTable prints the table of package onceline. It has no migration number, because
+// earlier releases refuse a database whose version they don't know.
+func (f *schemaFlags) printServiceTable(w io.Writer, database string) {
+	dialect, prefix := sqlstore.MySQL, ""
+	switch database {
+	case "postgres", "postgresql":
+		dialect, prefix = sqlstore.Postgres, pgx.Identifier{cmp.Or(f.schema, "public")}.Sanitize()+"."
+	case "sqlite":
+		dialect = sqlstore.SQLite
+	}
+	fmt.Fprintf(w, "-- Onceline's table of failed messages, version 1\n\n%s", failed.Schema(dialect, prefix))
 }
 
 func printMigrations(w io.Writer, steps []dedup.Migration) {

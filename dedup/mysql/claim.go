@@ -12,8 +12,8 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
-	"github.com/onceline/onceline/dedup/internal/claimfirst"
 	"github.com/onceline/onceline/dedup/internal/sqltx"
+	"github.com/onceline/onceline/internal/claimfirst"
 )
 
 // Tables of markers.
@@ -123,8 +123,8 @@ func (s *Store) claim(ctx context.Context, tx *sql.Tx, table string, markers []d
 // claimOne is claim for one marker without a time, in a transaction that the store has begun. It
 // takes the lock and inserts the marker in one statement, which saves two round trips.
 func (s *Store) claimOne(ctx context.Context, tx *sql.Tx, markers []dedup.Marker, claims []dedup.Claim) error {
-	result, err := tx.ExecContext(ctx, fmt.Sprintf("INSERT INTO onceline_marker (marker, seen) SELECT %s, %s FROM onceline_slot WHERE slot = %d FOR UPDATE SKIP LOCKED",
-		literal(nil, markers[0]), s.seen(), slot(markers[0])))
+	result, err := tx.ExecContext(ctx, fmt.Sprintf("INSERT INTO onceline_marker (marker, seen) SELECT %s, %s FROM onceline_slot WHERE slot = %d%s FOR UPDATE SKIP LOCKED",
+		literal(nil, markers[0]), s.seen(), slot(markers[0]), claimfirst.Condition(ctx)))
 	if number(err) == duplicateKey { // this error rolls back only the statement
 		claims[0] = dedup.Seen
 		return nil

@@ -14,18 +14,17 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/internal/sqltx"
+	"github.com/onceline/onceline/internal/sqlstore"
 )
 
 func init() {
 	dedup.Register("mysql", open)
 	dedup.Register("mariadb", open)
+	sqlstore.Register(sqlstore.MySQL, openPool, nil)
 }
 
 // open is a [dedup.Opener].
 func open(ctx context.Context, url string, o dedup.OpenOptions) (*dedup.DB, error) {
-	if o.Schema != "" {
-		return nil, broker.Errorf(broker.ErrInvalid, nil, "dedup/mysql: the schema option applies only to PostgreSQL; name the database in the URL's path")
-	}
 	config, err := ParseURL(url)
 	if err != nil {
 		return nil, err
@@ -36,15 +35,24 @@ func open(ctx context.Context, url string, o dedup.OpenOptions) (*dedup.DB, erro
 	}
 	db := sql.OpenDB(connector)
 	sqltx.SizePool(db, o.MaxConns)
+	s, err := openPool(ctx, db, o)
+	if err != nil {
+		return nil, errors.Join(err, db.Close())
+	}
+	return &dedup.DB{SQLStore: s, SQL: db}, nil
+}
+
+// openPool returns the store in db, and migrates it unless o.NoMigrate is set.
+func openPool(ctx context.Context, db *sql.DB, o dedup.OpenOptions) (*Store, error) {
+	if o.Schema != "" {
+		return nil, broker.Errorf(broker.ErrInvalid, nil, "dedup/mysql: the schema option applies only to PostgreSQL; name the database in the URL's path")
+	}
 	s, err := New(ctx, db, Options{Window: o.Window, Horizon: o.Horizon, Waive: o.Waive,
 		IdleTimeout: o.IdleTimeout, LockTimeout: o.LockTimeout, StatementTimeout: o.StatementTimeout})
 	if err == nil && !o.NoMigrate {
 		err = s.Migrate(ctx)
 	}
-	if err != nil {
-		return nil, errors.Join(err, db.Close())
-	}
-	return &dedup.DB{SQLStore: s, SQL: db}, nil
+	return s, err
 }
 
 // errURL replaces the parsers' errors, which may show part of the password.

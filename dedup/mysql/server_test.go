@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	driversql "github.com/go-sql-driver/mysql"
-	"github.com/onceline/onceline/dedup/internal/servertest"
 	"github.com/onceline/onceline/dedup/mysql"
+	"github.com/onceline/onceline/internal/testing/servertest"
 	"github.com/onceline/onceline/localstack/servers"
 )
 

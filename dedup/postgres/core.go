@@ -12,6 +12,7 @@ import (
 
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/internal/schema"
+	"github.com/onceline/onceline/internal/claimfirst"
 )
 
 // core is the implementation that the stores for pgx and for database/sql share.
@@ -218,11 +219,12 @@ func (c *core) claimFrom(ctx context.Context, q querier, settings string, t *tab
 // trip. A request with several statements can't have parameters, so the marker is then written as
 // a literal.
 func claimOne(ctx context.Context, q querier, settings string, t *tableTexts, m dedup.Marker) (int64, error) {
-	if settings == "" {
+	condition := claimfirst.Condition(ctx)
+	if settings == "" && condition == "" {
 		return q.exec(ctx, t.one, q.keyOf(m), m.Lock())
 	}
-	return q.exec(ctx, fmt.Sprintf("%s; INSERT INTO %s (key) SELECT '%x'::uuid%s", settings, t.name, m.Bytes,
-		strings.Replace(t.condition, "$2", fmt.Sprintf("'%d'", m.Lock()), 1)))
+	return q.exec(ctx, fmt.Sprintf("%s; INSERT INTO %s (key) SELECT '%x'::uuid%s%s ON CONFLICT DO NOTHING", settings, t.name, m.Bytes,
+		strings.Replace(t.condition, "$2", fmt.Sprintf("'%d'", m.Lock()), 1), condition))
 }
 
 // find returns the index of key in the sorted markers of one table.

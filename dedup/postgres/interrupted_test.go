@@ -10,9 +10,9 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/onceline/onceline/dedup"
-	"github.com/onceline/onceline/dedup/internal/servertest"
 	"github.com/onceline/onceline/dedup/internal/storetest"
 	"github.com/onceline/onceline/dedup/postgres"
+	"github.com/onceline/onceline/internal/testing/servertest"
 )
 
 // The driver closes the connection to interrupt a statement.

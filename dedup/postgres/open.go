@@ -14,11 +14,18 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/internal/sqltx"
+	"github.com/onceline/onceline/internal/sqlstore"
 )
 
 func init() {
 	dedup.Register("postgres", open)
 	dedup.Register("postgresql", open)
+	sqlstore.Register(sqlstore.Postgres, openPool, func(ctx context.Context, s *SQL) (string, error) {
+		if err := s.ensureSchema(ctx); err != nil {
+			return "", err
+		}
+		return s.texts().schema + ".", nil
+	})
 }
 
 // connectTimeout applies to a URL without connect_timeout.
@@ -39,6 +46,19 @@ func open(ctx context.Context, url string, o dedup.OpenOptions) (*dedup.DB, erro
 	db := stdlib.OpenDB(*config)
 	sqltx.SizePool(db, o.MaxConns)
 	applyPoolParameters(db, url, pool)
+	s, err := openPool(ctx, db, o)
+	if err != nil {
+		return nil, errors.Join(err, db.Close())
+	}
+	connect := func(ctx context.Context) (*pgx.Conn, error) { return pgx.ConnectConfig(ctx, config.Copy()) }
+	listener := func(topic string) func(context.Context, func(), func(error)) {
+		return Listener(connect, o.Schema, topic)
+	}
+	return &dedup.DB{SQLStore: s, SQL: db, Listener: listener}, nil
+}
+
+// openPool returns the store in db, and migrates it unless o.NoMigrate is set.
+func openPool(ctx context.Context, db *sql.DB, o dedup.OpenOptions) (*SQL, error) {
 	s, err := NewSQL(db, Options{Schema: o.Schema, Window: o.Window, Horizon: o.Horizon, Waive: o.Waive,
 		IdleTimeout: o.IdleTimeout, LockTimeout: o.LockTimeout, StatementTimeout: o.StatementTimeout})
 	switch {
@@ -48,14 +68,7 @@ func open(ctx context.Context, url string, o dedup.OpenOptions) (*dedup.DB, erro
 	case !o.NoMaintenance:
 		err = s.prepareDays(ctx) // Verify needs today's partition, which may be missing after downtime
 	}
-	if err != nil {
-		return nil, errors.Join(err, db.Close())
-	}
-	connect := func(ctx context.Context) (*pgx.Conn, error) { return pgx.ConnectConfig(ctx, config.Copy()) }
-	listener := func(topic string) func(context.Context, func(), func(error)) {
-		return Listener(connect, o.Schema, topic)
-	}
-	return &dedup.DB{SQLStore: s, SQL: db, Listener: listener}, nil
+	return s, err
 }
 
 // applyPoolParameters configures db from the pool_ parameters in url, whose parsed values are in

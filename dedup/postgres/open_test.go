@@ -12,10 +12,10 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
-	"github.com/onceline/onceline/dedup/internal/servertest"
 	"github.com/onceline/onceline/dedup/internal/storetest"
 	"github.com/onceline/onceline/dedup/postgres"
 	"github.com/onceline/onceline/internal/testing/logtest"
+	"github.com/onceline/onceline/internal/testing/servertest"
 )
 
 // TestOwnMigrations: the owner applies the exported scripts and never connects again. A role

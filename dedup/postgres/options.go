@@ -135,9 +135,9 @@ type texts struct {
 // These statements insert each marker whose advisory lock they can get without waiting. They
 // insert nothing unless the isolation level is READ COMMITTED.
 const (
-	claimOneText      = "INSERT INTO {table} (key) SELECT {key}" + claimOneCondition
+	claimOneText      = "INSERT INTO {table} (key) SELECT {key}" + claimOneCondition + " ON CONFLICT DO NOTHING"
 	claimOneCondition = `
-	WHERE pg_try_advisory_xact_lock($2::bigint{salt}) AND current_setting('transaction_isolation') = 'read committed' ON CONFLICT DO NOTHING`
+	WHERE pg_try_advisory_xact_lock($2::bigint{salt}) AND current_setting('transaction_isolation') = 'read committed'`
 	claimText = `INSERT INTO {table} (key) SELECT key FROM unnest({keys}, {locks}) AS u (key, lock)
 	WHERE pg_try_advisory_xact_lock(lock{salt}) AND current_setting('transaction_isolation') = 'read committed' ON CONFLICT DO NOTHING RETURNING key`
 	// thereText selects the markers that exist. If the isolation level isn't READ COMMITTED, it

@@ -14,9 +14,9 @@ import (
 	_ "github.com/onceline/onceline/adapters/nats"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
-	"github.com/onceline/onceline/dedup/internal/servertest"
 	"github.com/onceline/onceline/dedup/internal/storetest"
 	"github.com/onceline/onceline/dedup/postgres"
+	"github.com/onceline/onceline/internal/testing/servertest"
 	"github.com/onceline/onceline/localstack"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/onceline/onceline/dedup/internal/servertest"
+	"github.com/onceline/onceline/internal/testing/servertest"
 	"github.com/onceline/onceline/localstack/servers"
 )
 

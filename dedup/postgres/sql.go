@@ -11,8 +11,8 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
-	"github.com/onceline/onceline/dedup/internal/claimfirst"
 	"github.com/onceline/onceline/dedup/internal/sqltx"
+	"github.com/onceline/onceline/internal/claimfirst"
 )
 
 // SQL keeps markers and positions in PostgreSQL through database/sql. It implements [dedup.Driver]

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/dedup"
-	"github.com/onceline/onceline/dedup/internal/servertest"
 	"github.com/onceline/onceline/dedup/redis"
+	"github.com/onceline/onceline/internal/testing/servertest"
 	"github.com/onceline/onceline/localstack/servers"
 	"github.com/redis/rueidis"
 )

@@ -2,6 +2,7 @@ package sqlite
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
 	"net/url"
 	"os"
@@ -9,9 +10,15 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/internal/sqlstore"
 )
 
-func init() { dedup.Register("sqlite", open) }
+func init() {
+	dedup.Register("sqlite", open)
+	sqlstore.Register(sqlstore.SQLite, func(ctx context.Context, db *sql.DB, o dedup.OpenOptions) (*Store, error) {
+		return New(ctx, db, Options{Window: o.Window, Horizon: o.Horizon})
+	}, nil)
+}
 
 // open is a [dedup.Opener] for sqlite://PATH.
 func open(ctx context.Context, address string, o dedup.OpenOptions) (*dedup.DB, error) {

@@ -1,0 +1,184 @@
+package failed
+
+import (
+	"context"
+	"database/sql"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/onceline/onceline/broker"
+)
+
+// Filter selects the dead letters that match all of its non-empty fields.
+type Filter struct {
+	Topic, Group, ID string
+	// Reason matches the whole of a dead letter's Reason or Error.
+	Reason string
+}
+
+// where returns the filter as a WHERE clause.
+func (f Filter) where() (clause string, args []any) {
+	clause = " WHERE state = 2"
+	add := func(condition string, values ...any) {
+		clause, args = clause+" AND "+condition, append(args, values...)
+	}
+	switch consumer := Consumer(f.Topic, f.Group); {
+	case f.Topic != "" && f.Group != "" && f.ID != "":
+		add("marker = ?", markerOf(consumer, f.ID))
+	case f.Topic != "" && f.Group != "":
+		add("consumer = ?", consumer)
+	case f.Topic != "":
+		add("consumer > ? AND consumer < ?", consumer, f.Topic+"0") // "0" sorts directly after "/"
+	case f.Group != "":
+		add("substr(consumer, length(consumer) - ?) = ?", len(f.Group), consumer)
+	}
+	if f.ID != "" {
+		add("id = ?", []byte(f.ID))
+	}
+	if f.Reason != "" {
+		add("(reason = ? OR last_error = ?)", f.Reason, f.Reason)
+	}
+	return clause, args
+}
+
+// DeadLetter is a message whose last attempt has failed.
+type DeadLetter struct {
+	broker.Message
+	Topic, Group string
+	Reason       string // Error with "*" in place of IDs
+	Error        string
+	Attempts     int
+	FailedAt     time.Time
+	Seq          int64 // grows in the order in which messages were stored
+}
+
+// List returns up to limit dead letters whose Seq is above after, in the order of Seq.
+func (t *Table) List(ctx context.Context, f Filter, after int64, limit int) (letters []DeadLetter, err error) {
+	var (
+		d        DeadLetter
+		m        storedMessage
+		consumer string
+		due      int64
+	)
+	where, args := f.where()
+	err = t.query(ctx, t.db.SQL, append([]any{&d.Seq, &consumer, &d.Reason, &d.Error, &d.Attempts, &due}, m.fields()...), func() {
+		d.Topic, d.Group, _ = strings.Cut(consumer, "/")
+		d.Message, d.FailedAt = m.message(), time.UnixMicro(due)
+		letters = append(letters, d)
+	}, "SELECT seq, consumer, reason, last_error, attempts, due, "+messageColumns+" FROM {table}"+where+" AND seq > ? ORDER BY seq LIMIT ?", append(args, after, limit)...)
+	return letters, err
+}
+
+// ReasonCount is the number of a group's dead letters that have one reason.
+type ReasonCount struct {
+	Topic, Group, Reason string
+	Count                int
+}
+
+// Reasons counts dead letters by group and reason. It returns the 1,000 largest counts, in order.
+func (t *Table) Reasons(ctx context.Context, f Filter) (counts []ReasonCount, err error) {
+	var c ReasonCount
+	var consumer string
+	where, args := f.where()
+	err = t.query(ctx, t.db.SQL, []any{&consumer, &c.Reason, &c.Count}, func() {
+		c.Topic, c.Group, _ = strings.Cut(consumer, "/")
+		counts = append(counts, c)
+	}, "SELECT consumer, reason, count(*) FROM {table}"+where+" GROUP BY consumer, reason ORDER BY 3 DESC, 1, 2 LIMIT 1000", args...)
+	return counts, err
+}
+
+// GroupCount is the number of a group's stored messages.
+type GroupCount struct {
+	Topic, Group string
+	Retrying     int64 // they wait for their next attempt, or are in it
+	Blocked      int64 // they wait for an earlier message of their key
+	Dead         int64
+}
+
+// Counts returns the counts of each group that has stored messages, sorted by name.
+func (t *Table) Counts(ctx context.Context) (counts []GroupCount, err error) {
+	var c GroupCount
+	var consumer string
+	err = t.query(ctx, t.db.SQL, []any{&consumer, &c.Retrying, &c.Blocked, &c.Dead}, func() {
+		c.Topic, c.Group, _ = strings.Cut(consumer, "/")
+		counts = append(counts, c)
+	}, "SELECT consumer, count(CASE state WHEN 0 THEN 1 END), count(CASE state WHEN 1 THEN 1 END), count(CASE state WHEN 2 THEN 1 END) "+
+		"FROM {table} WHERE consumer > '' GROUP BY consumer ORDER BY consumer")
+	return counts, err
+}
+
+// Correct replaces the body and headers of the dead letter that has m's ID. It stays a dead letter.
+// If there is none, the error is [broker.ErrNotFound].
+func (t *Table) Correct(ctx context.Context, topic, group string, m broker.Message) error {
+	return t.Transact(ctx, func(tx *sql.Tx) error {
+		found, err := t.exec(ctx, tx, "UPDATE {table} SET body = ?, headers = ?, token = ? WHERE marker = ? AND state = 2",
+			notNull(m.Body), encodeHeaders(m.Headers), rand.Int64(), markerOf(Consumer(topic, group), m.ID))
+		if err == nil && !found {
+			return broker.Errorf(broker.ErrNotFound, nil, "dead letter %q in group %s of %s", m.ID, group, topic)
+		}
+		return err
+	})
+}
+
+// Retry gives dead letters a new series of attempts, and returns their number, also with an error.
+// Each goes ahead of the later messages of its key that still wait. progress, if not nil, gets the
+// number so far.
+func (t *Table) Retry(ctx context.Context, f Filter, progress func(done int)) (int, error) {
+	return t.updateDead(ctx, f, progress, "UPDATE {table} SET state = CASE WHEN key_hash IS NULL THEN 0 ELSE 1 END, due = {now}, attempts = 0, starts = 0")
+}
+
+// Delete deletes dead letters. Its arguments and results are those of [Table.Retry].
+func (t *Table) Delete(ctx context.Context, f Filter, progress func(done int)) (int, error) {
+	return t.updateDead(ctx, f, progress, finishText, t.db.Window().Microseconds())
+}
+
+// updateDead applies statement to the dead letters that f selects, oldest first and in short
+// transactions. It leaves out the messages that fail after it has begun.
+func (t *Table) updateDead(ctx context.Context, f Filter, progress func(int), statement string, values ...any) (total int, err error) {
+	var began, seq int64
+	if _, err := t.queryRow(ctx, t.db.SQL, []any{&began}, "SELECT {now}"); err != nil {
+		return 0, err
+	}
+	where, args := f.where()
+	for {
+		var r Row
+		var markers [][]byte
+		var keys []int64
+		err := t.query(ctx, t.db.SQL, []any{&seq, &r.marker, &r.keyHash}, func() { markers, keys = append(markers, r.marker), append(keys, r.keyHash) },
+			"SELECT seq, marker, coalesce(key_hash, 0) FROM {table}"+where+" AND due <= ? AND seq > ? ORDER BY seq LIMIT 100", append(args, began, seq)...)
+		if err != nil || len(markers) == 0 {
+			return total, err
+		}
+		slices.Sort(keys)
+		keys = slices.Compact(keys)
+		n := 0
+		err = t.Transact(ctx, func(tx *sql.Tx) error {
+			if err := t.lockKeys(ctx, tx, keys...); err != nil {
+				return err
+			}
+			n = 0
+			for _, marker := range markers {
+				changed, err := t.exec(ctx, tx, statement+" WHERE marker = ? AND state = 2 AND due <= ?", append(values, marker, began)...)
+				if err != nil {
+					return err
+				} else if changed { // otherwise another operator was faster
+					n++
+				}
+			}
+			for _, key := range keys {
+				if err := t.scheduleOldest(ctx, tx, key); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return total, err
+		}
+		if total += n; progress != nil {
+			progress(total)
+		}
+	}
+}

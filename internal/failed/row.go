@@ -1,0 +1,160 @@
+package failed
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/url"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/dedup"
+)
+
+// Row is a message in the table, or one that may be added to it.
+type Row struct {
+	broker.Message
+	// Attempts is the number of attempts that have failed.
+	Attempts int
+	// Starts is the number of attempts that have begun since the last recorded result. If it is
+	// above 1, the earlier ones were interrupted, probably by a crash.
+	Starts int
+
+	consumer string
+	marker   []byte
+	keyHash  int64 // zero without a key
+	token    int64 // changes with each attempt and result, which fences an attempt whose lease has ended
+	taken    bool  // the row comes from Take
+}
+
+// Consumer returns the name of a group's inbox, which also identifies its rows.
+func Consumer(topic, group string) string { return topic + "/" + group }
+
+// NewRow returns the row for a message, which must have an ID.
+func NewRow(consumer string, m broker.Message) *Row {
+	r := &Row{Message: m, consumer: consumer, marker: markerOf(consumer, m.ID), token: rand.Int64()}
+	if m.Key != "" {
+		sum := sha256.Sum256([]byte(consumer + "\x00" + m.Key))
+		r.keyHash = int64(binary.BigEndian.Uint64(sum[:]) | 1<<62)
+	}
+	return r
+}
+
+func markerOf(consumer, id string) []byte {
+	m, _ := dedup.Key{Consumer: consumer, ID: id}.Marker() // it fails only without a name or an ID
+	return m.Bytes[:]
+}
+
+// Marker returns the row's marker in the inbox.
+func (r *Row) Marker() dedup.Marker { return dedup.Marker{Bytes: [16]byte(r.marker)} }
+
+// Result is the outcome of an attempt that did not succeed.
+type Result struct {
+	Err      error // nil if the attempt was abandoned, and so does not count
+	Attempts int   // the new value of Row.Attempts
+	Dead     bool
+	Delay    time.Duration // until the next attempt
+}
+
+// The limits of the stored texts, in bytes.
+const (
+	maxReason = 256
+	maxError  = 8 << 10
+)
+
+// describe returns the text of an error, and the reason by which dead letters are grouped.
+func describe(err error) (reason, text string) {
+	if err == nil {
+		return "", ""
+	}
+	text = cleanText(fmt.Sprint(err), maxError)
+	reason = text
+	if p := (*broker.PanicError)(nil); errors.As(err, &p) {
+		reason, _, _ = strings.Cut(text, "\n") // the stack follows
+	}
+	return cleanText(reasonPattern(reason), maxReason), text
+}
+
+var word = regexp.MustCompile(`[-_\pL\pN]{4,}`)
+
+// reasonPattern replaces the words that look like IDs by "*".
+func reasonPattern(reason string) string {
+	return word.ReplaceAllStringFunc(reason, func(w string) string {
+		if strings.ContainsAny(w, "0123456789") {
+			return "*"
+		}
+		return w
+	})
+}
+
+// cleanText returns at most limit bytes of text, without those that PostgreSQL refuses.
+func cleanText(text string, limit int) string {
+	return strings.ToValidUTF8(strings.ReplaceAll(text[:min(len(text), limit)], "\x00", ""), "")
+}
+
+// messageColumns are the columns of a [storedMessage].
+const messageColumns = "id, ordering_key, published, headers, body"
+
+// storedMessage is a message in the form of its columns.
+type storedMessage struct {
+	id, key, body []byte
+	published     int64
+	headers       string
+}
+
+func (s *storedMessage) fields() []any {
+	return []any{&s.id, &s.key, &s.published, &s.headers, &s.body}
+}
+
+func (s *storedMessage) message() broker.Message {
+	m := broker.Message{ID: string(s.id), Key: string(s.key), Body: s.body, Headers: decodeHeaders(s.headers)}
+	if s.published != 0 {
+		m.Time = time.UnixMicro(s.published)
+	}
+	return m
+}
+
+// messageValues returns the values of [messageColumns].
+func messageValues(m *broker.Message) []any {
+	published := int64(0)
+	if !m.Time.IsZero() {
+		published = m.Time.UnixMicro()
+	}
+	return []any{[]byte(m.ID), []byte(m.Key), published, encodeHeaders(m.Headers), notNull(m.Body)}
+}
+
+// notNull replaces a nil slice, which drivers store as NULL.
+func notNull(b []byte) []byte {
+	if b == nil {
+		return []byte{}
+	}
+	return b
+}
+
+// encodeHeaders returns headers in the form of a URL query, in their order.
+func encodeHeaders(headers broker.Headers) string {
+	pairs := make([]string, len(headers))
+	for i, h := range headers {
+		pairs[i] = url.QueryEscape(h.Key) + "=" + url.QueryEscape(h.Value)
+	}
+	return strings.Join(pairs, "&")
+}
+
+func decodeHeaders(text string) (headers broker.Headers) {
+	unescape := func(s string) string {
+		if plain, err := url.QueryUnescape(s); err == nil {
+			return plain
+		}
+		return s // the row was edited by hand
+	}
+	for pair := range strings.SplitSeq(text, "&") {
+		if key, value, ok := strings.Cut(pair, "="); ok {
+			headers = append(headers, broker.Header{Key: unescape(key), Value: unescape(value)})
+		}
+	}
+	return headers
+}

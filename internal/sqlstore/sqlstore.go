@@ -1,0 +1,92 @@
+// Package sqlstore lets package onceline use the SQL stores without importing them, and so without
+// linking their drivers. Each store registers itself in init.
+package sqlstore
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"strings"
+
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/dedup"
+)
+
+// Dialect is a kind of database. Its value is the name of the store's package.
+type Dialect string
+
+// The dialects. MySQL includes MariaDB.
+const (
+	Postgres Dialect = "postgres"
+	MySQL    Dialect = "mysql"
+	SQLite   Dialect = "sqlite"
+)
+
+type registration struct {
+	open   func(context.Context, *sql.DB, dedup.OpenOptions) (dedup.SQLStore, error)
+	prefix func(context.Context, dedup.SQLStore) (prefix string, matches bool, err error)
+}
+
+var stores = map[Dialect]registration{}
+
+// Register adds a store, and must be called in init. open returns the store in an existing pool.
+// prefix, if not nil, returns the SQL that qualifies the names of the store's tables.
+func Register[S dedup.SQLStore](d Dialect, open func(context.Context, *sql.DB, dedup.OpenOptions) (S, error), prefix func(context.Context, S) (string, error)) {
+	stores[d] = registration{
+		open: func(ctx context.Context, db *sql.DB, o dedup.OpenOptions) (dedup.SQLStore, error) {
+			return open(ctx, db, o)
+		},
+		prefix: func(ctx context.Context, store dedup.SQLStore) (text string, matches bool, err error) {
+			s, matches := store.(S)
+			if matches && prefix != nil {
+				text, err = prefix(ctx, s)
+			}
+			return text, matches, err
+		},
+	}
+}
+
+// Describe returns the dialect of a store, and the SQL that qualifies the names of its tables.
+func Describe(ctx context.Context, store dedup.SQLStore) (d Dialect, prefix string, err error) {
+	for d, r := range stores {
+		if prefix, matches, err := r.prefix(ctx, store); matches {
+			return d, prefix, err
+		}
+	}
+	return "", "", broker.Errorf(broker.ErrInvalid, nil, "the store %T is not that of PostgreSQL, MySQL or SQLite", store)
+}
+
+// OpenPool works like [dedup.Open] for an existing pool, but starts no maintenance.
+func OpenPool(ctx context.Context, pool *sql.DB, o dedup.OpenOptions) (*dedup.DB, error) {
+	d, err := detectDialect(ctx, pool)
+	if err != nil {
+		return nil, err
+	}
+	r, registered := stores[d]
+	if !registered {
+		return nil, broker.Errorf(broker.ErrInvalid, nil, `the database's store is not registered; import _ "github.com/onceline/onceline/dedup/%s"`, d)
+	}
+	store, err := r.open(ctx, pool, o)
+	if err == nil && !o.NoVerify {
+		err = store.Verify(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &dedup.DB{SQLStore: store, SQL: pool}, nil
+}
+
+// detectDialect queries the server, because a wrapper can hide the type of the pool's driver.
+func detectDialect(ctx context.Context, pool *sql.DB) (Dialect, error) {
+	var version string
+	switch err := pool.QueryRowContext(ctx, "SELECT version()").Scan(&version); {
+	case err == nil && strings.HasPrefix(version, "PostgreSQL"):
+		return Postgres, nil
+	case err == nil:
+		return MySQL, nil
+	case pool.QueryRowContext(ctx, "SELECT sqlite_version()").Scan(&version) == nil:
+		return SQLite, nil
+	default:
+		return "", fmt.Errorf("%w: query the database's version: %w", dedup.ErrLost, err)
+	}
+}

@@ -1,0 +1,93 @@
+package service
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/onceline/onceline"
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/process"
+	"github.com/onceline/onceline/localstack"
+)
+
+const childVariable = "ONCELINE_CRASHING_REPLICA"
+
+type urls struct{ Database, Broker string }
+
+func runCrashingReplica(u urls) error {
+	s, err := onceline.Open(context.Background(), onceline.Config{Database: u.Database, Broker: u.Broker, MaxAttempts: 2})
+	if err != nil {
+		return err
+	}
+	onceline.NewTopic[string](s, "orders", onceline.Ordered()).Handle("billing", func(ctx context.Context, tx *sql.Tx, e event) error {
+		if e.ID == "k-1" {
+			os.Exit(7)
+		}
+		_, err := tx.ExecContext(ctx, "INSERT INTO effects VALUES (?, ?)", time.Now().UnixNano(), e.ID)
+		return err
+	})
+	go func() { // the input ends if the test's process does
+		_, _ = fmt.Scanln()
+		os.Exit(0)
+	}()
+	return s.Run(context.Background())
+}
+
+// Only RabbitMQ's quorum queues count the deliveries here. The other modes have no delivery limit.
+func TestEventThatCrashesTheProcessRunsOutOfAttempts(t *testing.T) {
+	onEachBroker(t, []string{"rabbitmq", "rabbitmq queue=stream", "servicebus", "kafka instance=one"}, func(y *system, _ localstack.Emulator) {
+		s := y.open()
+		y.publish(replica{Service: s, orders: onceline.NewTopic[string](s, "orders", onceline.Ordered())}, "k-0", "k-1", "k-2", "a-0", "b-0")
+		for crashes := 0; ; crashes++ {
+			child, err := process.Start(childVariable, urls{y.config.Database, y.config.Broker}, func([]byte) {})
+			check(y.T, err)
+			defer func() { child.Kill(); <-child.Done() }()
+			crashed := false
+			y.await("a crash or all effects", func() bool {
+				select {
+				case <-child.Done():
+					crashed = true
+				default:
+				}
+				return crashed || y.count("effects") == 4
+			})
+			if !crashed {
+				break
+			}
+			if err := child.Err(); crashes == 2 || !strings.Contains(fmt.Sprint(err), "exit status 7") {
+				y.Fatalf("exit %d: %v", crashes+1, err)
+			}
+			y.exec("UPDATE onceline_failed SET due = 0") // skip the wait for the leases
+		}
+		equal(y.T, "effects", y.applied("k"), "k-0", "k-2")
+		if all := y.deadLetters(s, onceline.Filter{}); len(all) != 1 || !strings.Contains(all[0].Error, "crash") {
+			y.Errorf("dead letters: %+v", all)
+		}
+	})
+}
+
+func TestInterruptedEventsRunOneAtATimeAndKeepTheirAttempts(t *testing.T) {
+	inVirtualTime(t, func(y *system) {
+		y.config.MaxAttempts = 1
+		r := y.start(func(context.Context, *sql.Tx, event) error { return broker.Postpone(nil, time.Hour) })
+		y.publish(r, "a", "b", "c")
+		y.awaitRows(3, waitingRows)
+		r.stop()
+		y.exec("UPDATE onceline_failed SET due = 0, starts = 1")
+		s := y.open()
+		onceline.NewTopic[string](s, "orders", onceline.Ordered()).HandleExternal("billing", func(context.Context, string, event) error {
+			time.Sleep(10 * time.Second)
+			return nil
+		})
+		y.run(s)
+		for left := 2; left >= 0; left-- {
+			time.Sleep(11 * time.Second)
+			equal(y.T, "waiting and dead", []int{y.count(waitingRows), y.count(deadRows)}, left, 0)
+		}
+	})
+}

@@ -1,0 +1,291 @@
+package service
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"net/url"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/onceline/onceline"
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/dedup"
+)
+
+var errRefused = errors.New("refused")
+
+func TestAttemptsKeepTheirScheduleAcrossReplicasAndRestarts(t *testing.T) {
+	inVirtualTime(t, func(y *system) {
+		y.config.MaxAttempts = 7
+		var times []time.Time
+		fail := func(_ context.Context, _ *sql.Tx, e event) error {
+			if times = append(times, time.Now()); e.Attempt != len(times) {
+				y.Errorf("call %d has Attempt %d", len(times), e.Attempt)
+			}
+			return errRefused
+		}
+		var replicas []replica
+		for range 8 {
+			replicas = append(replicas, y.start(fail))
+		}
+		y.publish(replicas[0], "a")
+		for _, r := range replicas {
+			time.Sleep(4100 * time.Millisecond)
+			r.stop()
+			y.start(fail)
+		}
+		y.awaitRows(1, deadRows)
+		var gaps []float64
+		for i := range len(times) - 1 {
+			gaps = append(gaps, times[i+1].Sub(times[i]).Round(time.Millisecond).Seconds())
+		}
+		equal(y.T, "seconds between attempts", gaps, 1, 2, 4, 8, 16, 32)
+		equal(y.T, "effects", y.applied(""))
+	})
+}
+
+func TestDefaultRetriesSpanADay(t *testing.T) {
+	inVirtualTime(t, func(y *system) {
+		y.publish(y.start(func(context.Context, *sql.Tx, event) error { return errRefused }), "a")
+		var total time.Duration
+		for attempt := 1; y.count(deadRows) == 0; attempt++ {
+			y.awaitRows(1, fmt.Sprint("onceline_failed WHERE attempts = ", attempt))
+			var due int64
+			check(y.T, y.db.QueryRow("SELECT due FROM onceline_failed").Scan(&due))
+			total += time.Until(time.UnixMicro(due))
+			y.exec("UPDATE onceline_failed SET due = 0")
+		}
+		if total.Round(time.Hour) != 24*time.Hour {
+			y.Errorf("the delays add up to %s", total)
+		}
+	})
+}
+
+func TestKeyWaitsForRetriesButNotForDeadLetters(t *testing.T) {
+	for name, option := range map[string]onceline.HandlerOption{"alone": onceline.Workers(0), "grouped": onceline.GroupCommit()} {
+		t.Run(name, func(t *testing.T) {
+			onEachStore(t, func(y *system) {
+				y.config.MaxAttempts = 1
+				var healed atomic.Bool
+				r := y.start(func(_ context.Context, _ *sql.Tx, e event) error {
+					switch {
+					case e.ID == "dead-0":
+						return errRefused
+					case strings.HasPrefix(e.ID, "late") && strings.HasSuffix(e.ID, "-0") && !healed.Load():
+						return broker.Postpone(errRefused, 100*time.Millisecond)
+					}
+					return nil
+				}, option)
+				ids := append(numbered("dead-", 3), numbered("free", 30)...)
+				for _, key := range numbered("late", 10) {
+					ids = append(ids, numbered(key+"-", 4)...)
+				}
+				y.publish(r, ids...)
+				y.awaitRows(40, waitingRows)
+				y.awaitRows(32, "effects")
+				equal(y.T, "effects behind the dead letter", y.applied("dead"), "dead-1", "dead-2")
+				healed.Store(true)
+				y.awaitRows(72, "effects")
+				for _, key := range numbered("late", 10) {
+					equal(y.T, "effects", y.applied(key), numbered(key+"-", 4)...)
+				}
+			})
+		})
+	}
+}
+
+// MySQL's claim has SKIP LOCKED, which must not hide a locked row from the check of the key.
+func TestLockedRetryStillBlocksItsKey(t *testing.T) {
+	onEachStore(t, func(y *system) {
+		r := y.start(func(_ context.Context, _ *sql.Tx, e event) error {
+			if e.ID == "k-0" {
+				return broker.Postpone(nil, time.Hour)
+			}
+			return nil
+		})
+		y.publish(r, "k-0")
+		y.awaitRows(1, waitingRows)
+		tx, err := y.db.BeginTx(y.Context(), &sql.TxOptions{Isolation: sql.LevelReadCommitted})
+		check(y.T, err)
+		defer tx.Rollback()
+		_, err = tx.Exec("UPDATE onceline_failed SET state = 2")
+		check(y.T, err)
+		y.publish(r, "k-1")
+		y.awaitRows(2, waitingRows)
+		equal(y.T, "effects", y.applied(""))
+	}, "postgres", "mysql")
+}
+
+func TestReplicasKeepOrderWhileEventsFailInBursts(t *testing.T) {
+	onEachStore(t, func(y *system) {
+		y.config.Backoff = broker.FixedBackoff(time.Millisecond)
+		var replicas []replica
+		for range 4 {
+			replicas = append(replicas, y.start(func(_ context.Context, _ *sql.Tx, e event) error {
+				if e.ID[len(e.ID)-1]%4 == 0 && e.Attempt < 3 {
+					return errRefused
+				}
+				return nil
+			}))
+		}
+		keys := numbered("k", 6)
+		for n := range 20 {
+			for _, key := range keys {
+				y.publish(replicas[n%4], fmt.Sprint(key, "-", n))
+			}
+		}
+		y.awaitRows(120, "effects")
+		for _, key := range keys {
+			equal(y.T, "effects", y.applied(key), numbered(key+"-", 20)...)
+		}
+	}, "postgres", "mysql")
+}
+
+func TestCopyOfAStoredEventHasNoEffectAfterItsMarkerHasExpired(t *testing.T) {
+	onEachStore(t, func(y *system) {
+		var calls atomic.Int64
+		r := y.start(func(_ context.Context, _ *sql.Tx, e event) error {
+			if e.ID == "k-0" && calls.Add(1) == 1 {
+				return broker.Poison(errRefused)
+			}
+			return nil
+		})
+		sendLateCopy := func(sentinel string) {
+			y.exec("DELETE FROM onceline_marker")
+			y.send("orders", broker.Message{ID: "k-0", Key: "k", Copy: sentinel, Body: []byte(`""`)})
+			y.publish(r, sentinel)
+			y.await(sentinel, func() bool { return y.applied(sentinel) != nil })
+		}
+		y.publish(r, "k-0")
+		y.awaitRows(1, deadRows)
+		sendLateCopy("k-1")
+		_, err := r.DeadLetters().Retry(y.Context(), onceline.Filter{ID: "k-0"})
+		check(y.T, err)
+		y.awaitRows(2, "effects")
+		sendLateCopy("k-2")
+		equal(y.T, "effects", y.applied(""), "k-1", "k-0", "k-2")
+
+		y.exec("UPDATE onceline_failed SET due = 0")
+		y.start(succeed) // its maintenance deletes the finished row
+		y.awaitRows(0, "onceline_failed")
+	})
+}
+
+func TestEveryKindOfFailureRunsOutOfAttempts(t *testing.T) {
+	onEachStore(t, func(y *system) {
+		y.config.MaxAttempts, y.config.Backoff = 2, broker.FixedBackoff(time.Millisecond)
+		r := y.start(func(ctx context.Context, tx *sql.Tx, e event) error {
+			switch e.ID {
+			case "panic":
+				panic("bad\x00\xff")
+			case "nil":
+				return (*url.Error)(nil)
+			case "statement":
+				_, err := tx.ExecContext(ctx, "SELECT * FROM missing")
+				return err
+			case "otherStore":
+				return dedup.ErrLost
+			}
+			return tx.Rollback()
+		})
+		y.publish(r, "panic", "nil", "statement", "otherStore", "rollback")
+		y.awaitRows(5, deadRows+" AND attempts = 2")
+		equal(y.T, "effects", y.applied(""))
+		equal(y.T, "reason", []string{y.deadLetters(r.Service, onceline.Filter{ID: "panic"})[0].Reason}, "handler panicked: bad")
+	})
+}
+
+func TestTimeoutInAStatementCountsOnce(t *testing.T) {
+	onEachStore(t, func(y *system) {
+		y.config.MaxAttempts, y.config.Backoff = 2, broker.FixedBackoff(time.Millisecond)
+		slow := map[byte]string{'p': "SELECT pg_sleep(1)", 'm': "SELECT sleep(1)"}[y.config.Database[0]]
+		r := y.start(func(ctx context.Context, tx *sql.Tx, e event) error {
+			_, _ = tx.ExecContext(ctx, slow)
+			return broker.Postpone(errRefused, time.Hour)
+		}, onceline.Timeout(200*time.Millisecond))
+		y.publish(r, "a")
+		y.awaitRows(1, deadRows+" AND last_error LIKE '%timeout of 200ms%'")
+		equal(y.T, "calls", []int64{y.effects.Load()}, 2)
+	}, "postgres", "mysql")
+}
+
+func TestExternalHandlerGetsOneKeyAndHoldsNoConnection(t *testing.T) {
+	inVirtualTime(t, func(y *system) {
+		s := y.open()
+		orders := onceline.NewTopic[string](s, "orders", onceline.Ordered())
+		var mu sync.Mutex
+		var calls, keys []string
+		orders.HandleExternal("billing", func(ctx context.Context, key string, e event) error {
+			mu.Lock()
+			calls, keys = append(calls, e.ID), append(keys, key)
+			mu.Unlock()
+			if e.ID == "k-1" && e.Attempt == 1 {
+				return errRefused
+			}
+			return s.InTx(ctx, func(tx *sql.Tx) error { return y.apply(ctx, tx, e.ID) }) // the pool has one connection
+		})
+		r := replica{s, orders, y.run(s)}
+		y.publish(r, "k-0", "k-1", "k-2")
+		y.awaitRows(3, "effects")
+		y.send("orders", broker.Message{ID: "k-0", Copy: "again", Body: []byte(`""`)})
+		time.Sleep(time.Minute)
+		r.stop()
+		equal(y.T, "calls", calls, "k-0", "k-1", "k-1", "k-2")
+		// Other systems store the keys, so their form must never change.
+		equal(y.T, "keys", keys[:3], "7666a9fe08392933159466ec3d685ba9", "7cc75280caee3e4f43f153c39c0988f1", "7cc75280caee3e4f43f153c39c0988f1")
+	})
+}
+
+func TestShutdownDuringARetrySpendsNoAttempt(t *testing.T) {
+	inVirtualTime(t, func(y *system) {
+		y.config.MaxAttempts = 2
+		r := y.start(func(ctx context.Context, _ *sql.Tx, e event) error {
+			if e.Attempt == 2 {
+				<-ctx.Done()
+			}
+			return errRefused
+		})
+		y.publish(r, "a")
+		time.Sleep(2 * time.Second)
+		r.stop()
+		y.start(succeed)
+		time.Sleep(2 * time.Second)
+		equal(y.T, "effects", y.applied(""), "a")
+	})
+}
+
+func TestDatabaseOutageSpendsNoAttempts(t *testing.T) {
+	onEachStore(t, func(y *system) {
+		y.config.MaxAttempts = 1
+		running, restarted := make(chan string, 100), make(chan struct{})
+		var postponed atomic.Bool
+		r := y.start(func(ctx context.Context, tx *sql.Tx, e event) error {
+			if e.ID == "stored" && !postponed.Swap(true) {
+				return broker.Postpone(nil, time.Millisecond)
+			}
+			running <- e.ID
+			<-restarted
+			_, err := tx.ExecContext(ctx, "SELECT 1")
+			return err
+		}, onceline.Timeout(5*time.Minute))
+		y.publish(r, "stored", "new")
+		<-running
+		<-running
+		y.server.Disconnect()
+		y.server.Freeze()
+		close(restarted)
+		for _, id := range numbered("k-", 5) {
+			y.send("orders", broker.Message{ID: id, Key: "k", Body: []byte(`""`)})
+		}
+		y.await("the outage", func() bool { y.server.Disconnect(); return y.reported("use the database") && y.reported("abandoned") })
+		y.server.Thaw()
+		y.db = y.openPool(y.config.Database)
+		y.awaitRows(7, "effects")
+		equal(y.T, "effects", y.applied("k"), numbered("k-", 5)...)
+	}, "postgres", "mysql")
+}

@@ -1,0 +1,208 @@
+package onceline
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/internal/failed"
+	"github.com/onceline/onceline/internal/sqlstore"
+)
+
+// Config configures a [Service]. Only the database and the broker are required.
+type Config struct {
+	// Database is the URL of a PostgreSQL, MySQL, MariaDB or SQLite database; see [dedup.Open].
+	Database string
+	// DB is your own connection pool, in place of Database. [Service.Close] leaves it open. Its
+	// driver must be that of the store (pgx, go-sql-driver/mysql or modernc.org/sqlite), or wrap it.
+	DB *sql.DB
+	// Store has the database's other settings, such as the size of the pool and the time for which
+	// event IDs are remembered. Set Store.NoMigrate if your own tool creates the tables.
+	Store dedup.OpenOptions
+
+	// Broker is the broker's URL; see [broker.Open].
+	Broker string
+	// Dial connects to the broker, for example with your own SDK client. url is Broker with the
+	// service's default parameters added. Nil means [broker.Open].
+	Dial func(ctx context.Context, url string) (broker.Conn, error)
+	// NoEnsure stops the service from creating topics and subscriptions, which must then exist.
+	NoEnsure bool
+
+	// MaxAttempts is how often a handler may fail for an event before the event becomes a dead
+	// letter. Zero means 25, which spans about a day with the default Backoff.
+	MaxAttempts int
+	// Backoff sets the delays between attempts. The zero value doubles them from 1 s to 2 h,
+	// without jitter. If only Min or Max is zero, it has that default.
+	Backoff broker.Backoff
+
+	// ErrorHook gets the errors that no call returns, such as those of handlers or of a broker that
+	// is down. It is called concurrently and must not block. Nil logs a warning with slog.
+	ErrorHook func(error)
+}
+
+// Service publishes and handles the events of one application. Any number of replicas may share
+// its database and broker. It is safe for concurrent use.
+type Service struct {
+	config    Config
+	defaults  handlerSettings
+	db        *dedup.DB
+	table     *failed.Table
+	link      *brokerLink
+	telemetry *telemetry
+	relays    *dedup.Relays
+	shares    poolShares
+	// pauser stops the consumers while the database is down.
+	pauser broker.Pauser
+	// published maps each open *sql.Tx of the service to a *sync.Map of the topics that it has
+	// published to.
+	published sync.Map
+
+	opened   time.Time
+	stopping context.Context // Run sets it; it ends when Run begins to stop
+	running  sync.WaitGroup
+	close    func() error
+
+	mu      sync.Mutex
+	topics  map[string]*topic
+	invalid error                   // the errors of NewTopic and Handle
+	stop    context.CancelCauseFunc // ends Run; nil until Run is called
+	closed  bool
+}
+
+// Open connects to the database and creates the service's tables. ctx limits only the opening.
+//
+// A bad URL or setting is [broker.ErrInvalid], and nothing is created. A database that can't be
+// reached is an error too. If the broker can't be reached within 3 s, Open succeeds, and
+// [Service.Run] keeps trying.
+func Open(ctx context.Context, c Config) (*Service, error) {
+	if c.ErrorHook == nil {
+		c.ErrorHook = func(err error) { slog.Warn("onceline", "error", err) }
+	}
+	if c.Store.Maintenance.ErrorHook == nil {
+		c.Store.Maintenance.ErrorHook = c.ErrorHook
+	}
+	s := &Service{config: c, opened: time.Now(), defaults: defaultSettings(c), topics: map[string]*topic{}}
+	s.close = sync.OnceValue(s.release)
+	if err := s.open(ctx); err != nil {
+		return nil, errors.Join(fmt.Errorf("onceline: %w", err), s.close())
+	}
+	return s, nil
+}
+
+func (s *Service) open(ctx context.Context) (err error) {
+	c := s.config
+	switch {
+	case (c.Database == "") == (c.DB == nil):
+		return invalidf("set either Config.Database or Config.DB")
+	case c.Broker == "":
+		return invalidf("set Config.Broker to the broker's URL")
+	}
+	if err := s.defaults.validate(); err != nil {
+		return err
+	}
+	profile := profileOf(c.Broker)
+	if s.telemetry, err = newTelemetry(profile.scheme, c.ErrorHook); err != nil {
+		return err
+	}
+	if s.link, err = openBrokerLink(ctx, c, profile, s.telemetry); err != nil {
+		return err
+	}
+	if c.DB != nil {
+		s.db, err = sqlstore.OpenPool(ctx, c.DB, c.Store)
+	} else {
+		s.db, err = dedup.Open(ctx, c.Database, c.Store)
+	}
+	if err != nil {
+		return err
+	}
+	if s.table, err = failed.Open(ctx, s.db, !c.Store.NoMigrate); err != nil {
+		return err
+	}
+	s.shares = sharePool(s.db.SQL)
+	s.relays = dedup.NewRelays(s.db, publisherOpener{s}, dedup.RelayOptions{ErrorHook: s.report}, s.configureRelay)
+	if c.Store.NoVerify {
+		return nil
+	}
+	return s.table.Verify(ctx)
+}
+
+func invalidf(format string, args ...any) error {
+	return broker.Errorf(broker.ErrInvalid, nil, format, args...)
+}
+
+// DB returns the connection pool, for your own tables too. In a handler or in [Service.InTx], use
+// only the transaction.
+func (s *Service) DB() *sql.DB { return s.db.SQL }
+
+// InTx runs f once in a transaction at READ COMMITTED. It commits if f returns nil, and otherwise
+// rolls back. Events that f has published are sent directly after the commit.
+//
+// If the commit gets no response, the error is [dedup.ErrCommitUnknown].
+func (s *Service) InTx(ctx context.Context, f func(tx *sql.Tx) error) error {
+	var topics sync.Map
+	err := s.db.Transact(ctx, func(tx *sql.Tx) error {
+		s.published.Store(tx, &topics)
+		defer s.published.Delete(tx)
+		return f(tx)
+	})
+	if err == nil {
+		for name := range topics.Range {
+			s.relays.Wake(name.(string))
+		}
+	}
+	return err
+}
+
+// Close stops [Service.Run], waits for it, and closes the connections. Further calls return the
+// same result. Don't call it in a handler.
+func (s *Service) Close() error {
+	s.mu.Lock()
+	if s.closed = true; s.stop != nil {
+		s.stop(nil)
+	}
+	s.mu.Unlock()
+	s.running.Wait()
+	return s.close()
+}
+
+// release closes the parts that have been opened.
+func (s *Service) release() (err error) {
+	if s.telemetry != nil {
+		err = s.telemetry.stores.Close()
+	}
+	if s.link != nil {
+		err = errors.Join(err, s.link.close())
+	}
+	if s.db == nil {
+		return err
+	}
+	if s.config.DB == nil {
+		return errors.Join(err, s.db.Close())
+	}
+	if statements, ok := s.db.SQLStore.(io.Closer); ok {
+		err = errors.Join(err, statements.Close())
+	}
+	return err
+}
+
+// declare runs f, which adds a topic or a handler, under the service's mutex. Its error becomes
+// that of Run.
+func (s *Service) declare(what string, f func() error) (err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stop != nil {
+		err = invalidf("onceline: %s must be declared before Run is called", what)
+		s.stop(runError{err})
+	} else if err = f(); err != nil {
+		err = fmt.Errorf("onceline: %s: %w", what, err)
+		s.invalid = errors.Join(s.invalid, err)
+	}
+	return err
+}
