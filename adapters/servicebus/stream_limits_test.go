@@ -109,19 +109,52 @@ func (c *lapsingCredential) GetToken(context.Context, policy.TokenRequestOptions
 	return azcore.AccessToken{Token: fmt.Sprintf("SharedAccessSignature sr=&sig=%s&se=%d&skn=k", signature, until.Unix()), ExpiresOn: until}, nil
 }
 
+// dialLapsing starts an emulator that has e, and connects to it with a lapsingCredential.
+func dialLapsing(t *testing.T, e broker.Entity) (broker.Conn, *lapsingCredential) {
+	n, credential := start(t, emulator.SharedAccessKey("k", "secret")), new(lapsingCredential)
+	n.makes(t, e)
+	transport := emulator.PlainTransport(n.mem.DialContext)
+	t.Cleanup(transport.CloseIdleConnections)
+	c, err := FromCredential(n.host, credential, AdminClient(adminClient(t, n.host, transport)),
+		Dialer(func(ctx context.Context) (net.Conn, error) { return n.mem.DialContext(ctx, "tcp", n.host) }))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { at.Close(t, c) })
+	return c, credential
+}
+
+// The identity provider is down until two minutes after the tokens have expired.
+func TestConsumeOutlastsALapsedToken(t *testing.T) {
+	for _, e := range []broker.Entity{entity(), entity(ordered)} {
+		bubbletest.Run(t, func(t *testing.T) {
+			c, credential := dialLapsing(t, e)
+			r := at.OpenReceiver(t, c, e.Subscription)
+			ctx, stop := context.WithTimeout(t.Context(), 10*time.Minute)
+			defer stop()
+			var reports atomic.Int64
+			ended := make(chan error, 1)
+			go func() {
+				ended <- broker.Consume(ctx, r, func(context.Context, *broker.Delivery) error { stop(); return nil },
+					broker.ConsumeOptions{ErrorHook: func(error) { reports.Add(1) }})
+			}()
+			time.Sleep(time.Second)
+			credential.down.Store(true)
+			time.Sleep(7 * time.Minute)
+			credential.down.Store(false)
+			at.Publish(t, at.OpenPublisher(t, c, e.Topic), at.Backlog(1, 1)...)
+			if err := <-ended; err != nil || ctx.Err() != context.Canceled || reports.Load() == 0 {
+				t.Errorf("ordered %v: Consume returned %v after %d reports; its context: %v", e.Ordered, err, reports.Load(), ctx.Err())
+			}
+		})
+	}
+}
+
 // The identity provider is down while the links' tokens expire.
 func TestLapsedTokenIsTemporary(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		n, e, credential := start(t, emulator.SharedAccessKey("k", "secret")), entity(), new(lapsingCredential)
-		n.makes(t, e)
-		transport := emulator.PlainTransport(n.mem.DialContext)
-		defer transport.CloseIdleConnections()
-		c, err := FromCredential(n.host, credential, AdminClient(adminClient(t, n.host, transport)),
-			Dialer(func(ctx context.Context) (net.Conn, error) { return n.mem.DialContext(ctx, "tcp", n.host) }))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer at.Close(t, c)
+		e := entity()
+		c, credential := dialLapsing(t, e)
 		p, r := at.OpenPublisher(t, c, e.Topic), at.OpenReceiver(t, c, e.Subscription)
 		publish := func() error {
 			_, err := p.Publish(t.Context(), at.Message("m"))
@@ -139,6 +172,7 @@ func TestLapsedTokenIsTemporary(t *testing.T) {
 		at.Ack(t, *at.ReceiveOne(t, r))
 
 		credential.down.Store(true)
+		var err error
 		for range 12 {
 			time.Sleep(time.Minute)
 			err = publish()

@@ -3,6 +3,7 @@ package sqs
 import (
 	"context"
 	"errors"
+	"io"
 	"math"
 	"net/http"
 	"strings"
@@ -21,10 +22,14 @@ func checkSigningTime(skew time.Duration, code, message string) hook {
 		if err != nil {
 			return nil, err
 		}
-		if time.Now().Add(skew).Sub(signed).Abs() > 15*time.Minute {
-			resp, err = refuse(1, http.StatusForbidden, code, message)(r, next)
-		} else {
+		switch {
+		case time.Now().Add(skew).Sub(signed).Abs() <= 15*time.Minute:
 			resp, err = next(r)
+		case r.Header.Get("X-Amz-Target") != "":
+			resp, err = refuse(1, http.StatusForbidden, code, message)(r, next)
+		default: // SNS and STS use XML
+			body := "<ErrorResponse><Error><Code>" + code + "</Code><Message>" + message + "</Message></Error></ErrorResponse>"
+			resp = &http.Response{StatusCode: http.StatusForbidden, Header: http.Header{}, Body: io.NopCloser(strings.NewReader(body)), Request: r}
 		}
 		if err == nil {
 			resp.Header.Set("Date", time.Now().Add(skew).UTC().Format(http.TimeFormat))
@@ -49,6 +54,14 @@ func TestClockErrorFailsNoCall(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestClockErrorFailsNoCallOnSNS(t *testing.T) {
+	inCloud(t, func(t *testing.T, s cloud) {
+		service := checkSigningTime(20*time.Minute, "SignatureDoesNotMatch", "Signature expired: 1 is now earlier than 2")
+		at.Ensure(t, s.dialThrough("fanout=sns", service), orders())
+		wantDelivery(t, s.dialThrough("fanout=sns", service), orders())
+	})
 }
 
 func TestClockErrorIsFinalOnlyIfItPersists(t *testing.T) {

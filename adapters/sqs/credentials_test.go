@@ -3,8 +3,11 @@ package sqs
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -69,6 +72,39 @@ func TestAssumedRoleIsRenewed(t *testing.T) {
 			wantDelivery(t, c, orders())
 		}
 	})
+}
+
+func TestCredentialProcessIsRenewedBeforeItsExpiry(t *testing.T) {
+	dir := t.TempDir()
+	output, config := filepath.Join(dir, "output"), filepath.Join(dir, "config")
+	issue := func(key string, life time.Duration) {
+		text := fmt.Sprintf(`{"Version":1,"AccessKeyId":%q,"SecretAccessKey":"x","Expiration":%q}`, key, time.Now().Add(life).Format(time.RFC3339))
+		at.WantErr(t, os.WriteFile(output, []byte(text), 0o600), nil)
+	}
+	at.WantErr(t, os.WriteFile(config, []byte("[profile process]\nregion = us-east-1\ncredential_process = cat "+output+"\n"), 0o600), nil)
+	t.Setenv("AWS_CONFIG_FILE", config)
+	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", filepath.Join(dir, "none"))
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+	t.Setenv("AWS_ENDPOINT_URL", strings.Replace(endpoint, "sqs", "http", 1))
+
+	issue("OLD", expiryWindow-time.Second)
+	w, e := newTap(), entity(t)
+	c := dialTo(t, endpoint+"?profile=process", w.option())
+	at.Ensure(t, c, e)
+	p := at.OpenPublisher(t, c, e.Topic)
+
+	at.WantErr(t, os.WriteFile(output, nil, 0o600), nil) // the process returns no credentials
+	if _, err := p.Publish(t.Context(), at.Message("unsigned")); !errors.Is(err, broker.ErrUnavailable) || errors.Is(err, broker.ErrUnauthorized) {
+		t.Errorf("a publish while the renewal fails: %v", err)
+	}
+	issue("NEW", time.Hour)
+	w.on("SendMessageBatch", func(r *http.Request, goOn func(*http.Request) (*http.Response, error)) (*http.Response, error) {
+		if signature := r.Header.Get("Authorization"); !strings.Contains(signature, "NEW/") {
+			t.Errorf("signed with %s", signature)
+		}
+		return goOn(r)
+	})
+	at.Publish(t, p, at.Message("m"))
 }
 
 // A server may refuse a request before it reads the body. The repeated request then sends the
