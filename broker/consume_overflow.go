@@ -47,16 +47,15 @@ func (c *consumer) overflowsLocked(t *task, now time.Time) bool {
 // task stays if possible, so that it uses up its attempts before the others use up their
 // deliveries.
 //
-// Only an ordered subscription keeps the order of such a key, and a log doesn't report whether it
-// is ordered. On logs and unordered subscriptions this is therefore a last resort. If many messages
-// are waiting for a retry there, which suggests an outage, the time since the last success doesn't
-// count.
+// An unordered subscription doesn't keep the order of such a key, so there this is a last resort.
+// If many messages are waiting for a retry, which suggests an outage, the time since the last
+// success doesn't count.
 func (c *consumer) returnStuckKeysLocked(now time.Time) {
 	if c.queue.unstarted() > 0 || c.window.capacity(&c.tasks, 0) > 0 {
 		return
 	}
-	until, mayReorder := now, c.limits.Unordered || c.limits.CumulativeAcks
-	if mayReorder && c.outage.possible() && c.tasks.byState[delayed]+c.queue.retries.len >= outageThreshold {
+	until := now
+	if c.limits.Unordered && c.outage.possible() && c.tasks.byState[delayed]+c.queue.retries.len >= outageThreshold {
 		until = c.outage.failingSince
 	}
 	isStuck := func(t *task) bool {

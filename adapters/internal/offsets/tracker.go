@@ -85,6 +85,10 @@ func (t *Tracker[R]) admit(e *Entry[R]) bool {
 	case q != nil && q.active != e:
 		t.block(q, e)
 		return false
+	case q != nil && len(q.waiting) > 0 && q.waiting[0].Offset < e.Offset: // nacked while e was due or in flight
+		t.block(q, e)
+		t.activateNext(q)
+		return false
 	case q == nil && t.Ordered:
 		t.activate(e)
 	}
@@ -100,6 +104,13 @@ func (t *Tracker[R]) activate(e *Entry[R]) {
 		e.partition.keys = map[string]*keyQueue[R]{}
 	}
 	e.partition.keys[e.key] = &keyQueue[R]{active: e}
+}
+
+// activateNext schedules the earliest waiting record of a key.
+func (t *Tracker[R]) activateNext(q *keyQueue[R]) {
+	q.active = q.waiting.pop()
+	t.countBlocked(q.active.partition, -1)
+	t.schedule(q.active)
 }
 
 func (t *Tracker[R]) block(q *keyQueue[R], e *Entry[R]) {
@@ -128,9 +139,7 @@ func (t *Tracker[R]) Settle(e *Entry[R]) (unblocked bool) {
 		return false
 	}
 	if len(q.waiting) > 0 && (t.Ordered || slices.ContainsFunc(q.waiting, (*Entry[R]).Nacked)) {
-		q.active = q.waiting.pop()
-		t.countBlocked(p, -1)
-		t.schedule(q.active)
+		t.activateNext(q)
 		return true
 	}
 	delete(p.keys, e.key)

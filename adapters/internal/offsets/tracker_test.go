@@ -94,6 +94,27 @@ func TestNackBlocksLaterRecordsOfItsKey(t *testing.T) {
 	}
 }
 
+func TestEarlierNackPrecedesARecordThatIsDue(t *testing.T) {
+	for _, redelivered := range []bool{false, true} {
+		f := newFixture(t, false, "a", "a")
+		f.delivers(0, 1)
+		f.Nack(f.entries[1], 0)
+		if redelivered {
+			f.delivers(1)
+		}
+		f.Nack(f.entries[0], 0)
+		if redelivered {
+			f.Nack(f.entries[1], 0)
+		}
+		f.delivers(0)
+		f.Settle(f.entries[0])
+		f.delivers(1)
+		if f.Blocked() != 0 {
+			t.Errorf("%d blocked", f.Blocked())
+		}
+	}
+}
+
 func TestRewindRedeliversABatch(t *testing.T) {
 	f := newFixture(t, false, "a", "a")
 	f.delivers(0, 1)

@@ -26,6 +26,7 @@ func Workloads() []Workload {
 
 		{Name: "postponed", MaxDeliveries: 10, LongLease: true, exempt: keysWaitForEachOther, run: postponedInFront},
 		{Name: "failing-key", MaxDeliveries: 10, LongLease: true, exempt: keysWaitForEachOther, run: failingKeyInFront},
+		{Name: "failing-keys", MaxDeliveries: 20, LongLease: true, exempt: cannotReturnKeys, run: burstOfFailingKeys},
 		{Name: "failing-tenant", MaxDeliveries: 20, LongLease: true, exempt: keysWaitForEachOther, run: failingTenant},
 		{Name: "deploy-low-limit", MaxDeliveries: 3, exempt: keysWaitForEachOther, run: deployWithLowLimit},
 		{Name: "changed-delivery", MaxDeliveries: 10, run: changedDelivery},
@@ -69,6 +70,14 @@ func keysWaitForEachOther(m *Mode) string {
 
 func cannotHandOver(m *Mode) string {
 	return cmp.Or(m.exemptionIfDeclared(boundary.DeliverRedeliverNack, boundary.SameReceiver, "a returned message goes to the same consumer"), keysWaitForEachOther(m))
+}
+
+func cannotReturnKeys(m *Mode) string {
+	if !m.Entity.Ordered && !m.declares(boundary.DeliverRedeliverNack, boundary.SameReceiver) {
+		return "a returned message can lose its place in its key, so Consume keeps it during an outage"
+	}
+	return cmp.Or(keysWaitForEachOther(m),
+		m.exemptionIfDeclared(boundary.DeliverRedeliverNackDelay, boundary.Unsupported, "a returned message would be redelivered at once"))
 }
 
 func oneConsumerWorks(m *Mode) string {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -218,7 +219,7 @@ func allBad(s *scene) {
 
 // parkable is a backlog size just below 2,048, the documented number of messages
 // that Consume can hold while they wait for a retry. Beyond that number, keyed
-// messages can hold up others until MaxOutage.
+// messages can hold up others; see cannotReturnKeys.
 const parkable = 2000
 
 // postponedInFront runs a workload in which the first messages are postponed until the later
@@ -262,6 +263,26 @@ func failingKeyInFront(s *scene) {
 	s.expect(Starved, time.Minute, healthy, fmt.Sprintf("handled, behind %d of a failing key,", len(failing)), isHandled)
 	time.Sleep(time.Minute)
 	fixed.Store(true)
+	s.finish(Stuck, stuckLimit)
+}
+
+// burstOfFailingKeys fills the consumer's memory with keys that fail for ten minutes, before any
+// healthy message arrives. The keys must make room and still keep their order.
+func burstOfFailingKeys(s *scene) {
+	o := broker.ConsumeOptions{MaxInFlight: s.backlogSize(32, 0), Backoff: broker.Backoff{Min: 10 * time.Second, Max: 2 * time.Minute, NoJitter: true}}
+	n := s.backlogSize(120, 7500)
+	failing := s.publish(n, func(i int, o *order) { o.key, o.behavior = fmt.Sprint("failing", i/2%(n/3)), fails })
+	healthy := s.publish(10, nil)
+	repaired := time.Now().Add(outageLength)
+	var lastOfKey sync.Map
+	s.start(o, func(ctx context.Context, p *process, m *message, d *broker.Delivery) error {
+		if last, ok := lastOfKey.Swap(m.key, m.id); ok && m.key != "" && last.(string) > m.id {
+			s.failf(Reordered, m.id, "%s was tried before %s had succeeded", last, m.id)
+		}
+		return failUntil(repaired)(ctx, p, m, d)
+	})
+	s.expect(Starved, time.Minute, healthy, fmt.Sprintf("handled, behind %d of failing keys,", len(failing)), isHandled)
+	time.Sleep(time.Until(repaired))
 	s.finish(Stuck, stuckLimit)
 }
 
