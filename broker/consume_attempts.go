@@ -5,9 +5,7 @@ import "strconv"
 const (
 	// attemptsKept is the capacity, in messages, of attempts.young and of attempts.old.
 	attemptsKept = 10_000
-	// backstopMargin is how far the broker's delivery count must exceed MaxAttempts before a
-	// failed message is dead-lettered, even though this process has seen fewer than MaxAttempts
-	// failures.
+	// backstopMargin is how many attempts other processes may add to MaxAttempts.
 	backstopMargin = 10
 )
 

@@ -100,8 +100,12 @@ func (c *consumer) continueKeyLocked(t *task) {
 	}
 }
 
-// finishLocked queues t to be settled with the given action and delay.
+// finishLocked queues t to be settled with the given action and delay. If t has a reason to be
+// dead-lettered, that replaces a nack.
 func (c *consumer) finishLocked(t *task, action Action, delay time.Duration) {
+	if t.reason != "" {
+		action, delay, c.stall.progressed = DeadLetter, 0, true
+	}
 	t.action, t.delay, t.due = action, delay, time.Time{}
 	if action == Ack {
 		c.tasks.acking++
@@ -163,15 +167,14 @@ func (s signal) send() {
 }
 
 // wait blocks until a signal arrives or the deadline passes. A zero deadline means no limit.
-func (s signal) wait(timer *time.Timer, deadline time.Time) {
+func (s signal) wait(deadline time.Time) {
 	if deadline.IsZero() {
 		<-s
 		return
 	}
-	timer.Reset(time.Until(deadline))
 	select {
 	case <-s:
-	case <-timer.C:
+	case <-time.After(time.Until(deadline)):
 	}
 }
 

@@ -30,6 +30,21 @@ func (r *rig) send(prefix string, n int, key func(id string) string) {
 	must(r.t, err)
 }
 
+// consumeOnReplicas starts n consumers, each with its own receiver.
+func (r *rig) consumeOnReplicas(n int, h broker.Handler, o broker.ConsumeOptions) (stop func()) {
+	var stops []func() error
+	for range n {
+		r.rcv = r.open()
+		stops = append(stops, r.consume(h, o))
+		synctest.Wait()
+	}
+	return func() {
+		for _, stop := range stops {
+			must(r.t, stop())
+		}
+	}
+}
+
 func noKey(string) string { return "" }
 
 // One tenant's messages keep arriving until they are many times the room for parked messages.
@@ -143,6 +158,50 @@ func TestBackoffIsTheSameOnAnyNumberOfReplicas(t *testing.T) {
 			defer r.mu.Unlock()
 			if got := fmt.Sprint(at); got != "[0s 2s 6s 14s 30s 1m2s 2m6s 4m14s 8m30s 13m30s]" {
 				t.Errorf("%d replicas: attempts at %s", replicas, got)
+			}
+		})
+	}
+}
+
+func TestReplicasAddAtMostTenAttempts(t *testing.T) {
+	for _, c := range []struct {
+		key         string
+		limit, want int
+	}{{"k", 0, 5}, {"", 0, 15}, {"", 100, 15}, {"", 15, 15}, {"", 12, 12}, {"", 5, 5}} {
+		bubbletest.Run(t, func(t *testing.T) {
+			r := newRig(t, broker.Entity{MaxDeliveries: c.limit, DeadLetter: "dead"})
+			var failed calls
+			defer r.consumeOnReplicas(16, func(_ context.Context, d *broker.Delivery) error {
+				failed.add(d)
+				return errDown
+			}, broker.ConsumeOptions{MaxAttempts: 5})()
+			r.publish(1, c.key)
+			if time.Sleep(10 * time.Minute); failed.total() != c.want || len(r.deadLetters()) != 1 {
+				t.Errorf("%+v: %d attempts, left %+v", c, failed.total(), r.stats())
+			}
+		})
+	}
+}
+
+// Each replica needs five failing messages to recognize the outage.
+func TestOutageOnLightlyLoadedReplicas(t *testing.T) {
+	for mayLose, o := range map[int]broker.ConsumeOptions{0: recommended, 4 * 16: {MaxAttempts: 5}} {
+		bubbletest.Run(t, func(t *testing.T) {
+			r := newRig(t, broker.Entity{MaxDeliveries: 20, DeadLetter: "dead"})
+			var handled calls
+			end := time.Now().Add(3 * time.Minute)
+			defer r.consumeOnReplicas(16, func(_ context.Context, d *broker.Delivery) error {
+				if time.Now().Before(end) {
+					return errDown
+				}
+				return handled.add(d)
+			}, o)()
+			for i := range 180 {
+				r.send(fmt.Sprint(i), 1, func(id string) string { return id })
+				time.Sleep(time.Second)
+			}
+			if time.Sleep(5 * time.Minute); handled.total() < 180-mayLose {
+				t.Errorf("MaxAttempts %d: %d of 180 handled", o.MaxAttempts, handled.total())
 			}
 		})
 	}

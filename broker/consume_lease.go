@@ -50,8 +50,6 @@ func (t *task) needsLease() bool {
 }
 
 func (c *consumer) extendLeasesLoop() {
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
 	for {
 		c.mu.Lock()
 		due, alarm := c.dueLeasesLocked(time.Now())
@@ -64,7 +62,7 @@ func (c *consumer) extendLeasesLoop() {
 		case len(due) > 0:
 			c.extendLeases(due)
 		default:
-			c.leases.wake.wait(timer, alarm)
+			c.leases.wake.wait(alarm)
 		}
 	}
 }

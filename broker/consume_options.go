@@ -56,10 +56,10 @@ type ConsumeOptions struct {
 	// retries during an outage, and the failure of a whole batch in [BatchHandler]. With a
 	// value of 1, every failure counts, so a failed handler is never repeated.
 	//
-	// Other consumers and a restarted one count from zero. As a backstop, a failed message is
-	// also dead-lettered if the broker's exact delivery count is ten above MaxAttempts, unless
-	// this Consume has postponed it. Set Entity.MaxDeliveries too, because only that stops a
-	// message that crashes the process.
+	// Other consumers and a restarted one count from zero. If the broker's delivery count is exact,
+	// a failing message stays in a process after ten deliveries elsewhere. If it can't stay, as at
+	// shutdown, it is dead-lettered once that count is ten above MaxAttempts.
+	// Set Entity.MaxDeliveries too, because only that stops a message that crashes the process.
 	MaxAttempts int
 	// Backoff sets the delay before a failed message is retried. The delay grows with the
 	// message's failures or its delivery count, whichever is higher. Up to 30 s, Backoff also sets

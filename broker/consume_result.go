@@ -63,8 +63,7 @@ func (c *consumer) forgetLocked(t *task) {
 }
 
 func (c *consumer) deadLetterLocked(t *task, err error) (outcome string) {
-	t.reason = reasonOf(err)
-	c.stall.progressed = true
+	t.reason, c.stall.progressed = reasonOf(err), true
 	c.continueKeyLocked(t)
 	c.finishLocked(t, DeadLetter, 0)
 	return "dead-lettering"
@@ -118,19 +117,27 @@ func (c *consumer) failLocked(call handlerCall, err error, now time.Time) (attem
 	}
 	h := c.attempts.update(&t.d, change)
 	attempt = max(h.failures, 1)
+	// Only the broker's count includes the failures on other replicas and before a restart.
+	deliveries := t.d.Attempt.Number - h.excused
 	if !inOutage && !sharedBatch {
-		if n := c.exhaustedAfterLocked(t, h); n > 0 {
-			return n, c.deadLetterLocked(t, fmt.Errorf("after %s: %w", amount(n, "attempt"), err))
+		if c.isExhaustedLocked(t, h.failures) {
+			return attempt, c.deadLetterLocked(t, afterAttempts(attempt, err))
+		}
+		// Other processes have probably postponed a postponed message too, so its delivery count
+		// is no evidence of failures.
+		if c.opts.MaxAttempts > 0 && t.d.Attempt.Trust == Exact && !h.postponed {
+			c.applyBackstopLocked(t, deliveries, h.failures, err)
 		}
 	}
-	// Only the broker's count includes the failures on other replicas and before a restart.
-	delay := c.opts.Backoff.pause(max(attempt, t.d.Attempt.Number-h.excused), c.opts.Rand)
-	park := t.key != "" || inOutage || sharedBatch
+	delay := c.opts.Backoff.pause(max(attempt, deliveries), c.opts.Rand)
+	park := t.key != "" || t.stays || inOutage || sharedBatch
 	if park && !sharedBatch && c.overflowsLocked(t, now) {
 		delay, park = c.opts.Backoff.Max, false
 		c.attempts.update(&t.d, history{excused: 1})
 	}
-	c.retryLocked(t, delay, park)
+	if c.retryLocked(t, delay, park); t.action == DeadLetter {
+		return deliveries, "dead-lettering"
+	}
 	c.stall.expectRetry(delay)
 	if c.opts.MaxAttempts <= 0 && c.limits.MaxDeliveries == 0 {
 		c.pinOffsetLocked(t, delay, "keeps failing; set MaxAttempts and Entity.DeadLetter")
@@ -141,22 +148,28 @@ func (c *consumer) failLocked(call handlerCall, err error, now time.Time) (attem
 	return attempt, fmt.Sprint("retrying in ", delay.Round(time.Millisecond))
 }
 
-// exhaustedAfterLocked returns the number of attempts if t must be dead-lettered, or zero.
-func (c *consumer) exhaustedAfterLocked(t *task, h history) int {
-	maxAttempts, deliveries := c.opts.MaxAttempts, t.d.Attempt.Number-h.excused
-	switch {
-	case maxAttempts > 0 && h.failures >= maxAttempts:
-		return h.failures
-	// Other processes have probably postponed a postponed message too, so its delivery count is
-	// no evidence of failures.
-	case maxAttempts > 0 && t.d.Attempt.Trust == Exact && !h.postponed && deliveries-backstopMargin >= maxAttempts:
-		return deliveries
-	// The broker doesn't see the retries of a keyed message, so its limit is applied here,
-	// unless the broker would drop the message.
-	case t.key != "" && !c.limits.DropsAtLimit && c.limits.MaxDeliveries > 0 && h.failures >= c.limits.MaxDeliveries:
-		return h.failures
+func afterAttempts(n int, err error) error {
+	return fmt.Errorf("after %s: %w", amount(n, "attempt"), err)
+}
+
+// isExhaustedLocked reports whether t must be dead-lettered. The broker doesn't see the retries of
+// a keyed message, so its limit is applied here, unless the broker would drop the message.
+func (c *consumer) isExhaustedLocked(t *task, failures int) bool {
+	reached := func(limit int) bool { return limit > 0 && failures >= limit }
+	return reached(c.opts.MaxAttempts) || t.key != "" && !c.limits.DropsAtLimit && reached(c.limits.MaxDeliveries)
+}
+
+// applyBackstopLocked limits the attempts that replicas and restarts add. The deliveries that this
+// process hasn't seen may have been postponements, so t stays here for its remaining attempts,
+// unless the broker's limit is lower. The delivery count alone dead-letters t only if it can't stay.
+func (c *consumer) applyBackstopLocked(t *task, deliveries, failures int, err error) {
+	limit := c.limits.MaxDeliveries
+	if deliveries-failures >= backstopMargin && (limit == 0 || limit-backstopMargin > c.opts.MaxAttempts) {
+		t.stays = true
 	}
-	return 0
+	if deliveries-backstopMargin >= c.opts.MaxAttempts {
+		t.reason = reasonOf(afterAttempts(deliveries, err))
+	}
 }
 
 // retryLocked arranges for t to be handled again after delay. If park is true and the lease can

@@ -64,8 +64,6 @@ func pendingSettleOf(d *Delivery, action Action) pendingSettle {
 }
 
 func (s *settler) run() {
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
 	for {
 		s.mu.Lock()
 		next := s.fillBatchLocked(time.Now())
@@ -78,7 +76,7 @@ func (s *settler) run() {
 			s.checkAllPending()
 			return
 		default:
-			s.settles.wake.wait(timer, next)
+			s.settles.wake.wait(next)
 		}
 	}
 }

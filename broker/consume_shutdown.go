@@ -149,8 +149,6 @@ func (c *consumer) fillGaps() {
 // await waits until done returns true, and reports whether that was before deadline. done is
 // called with the mutex held.
 func (c *consumer) await(deadline time.Time, done func() bool) bool {
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
 	for time.Now().Before(deadline) {
 		c.mu.Lock()
 		ok := done()
@@ -158,7 +156,7 @@ func (c *consumer) await(deadline time.Time, done func() bool) bool {
 		if ok {
 			return true
 		}
-		c.life.changed.wait(timer, deadline)
+		c.life.changed.wait(deadline)
 	}
 	return false
 }

@@ -61,6 +61,7 @@ type task struct {
 	started    bool   // a handler has been called for this delivery
 	regrouped  bool   // its last call was in a batch that failed as a whole; the next counts as a first attempt
 	parked     bool   // it waits for a retry or a delayed nack; see inFlight.parked
+	stays      bool   // its retries are parked, even without a key; see applyBackstopLocked
 	suspect    bool   // its message may have crashed the process; see isolation
 	strict     bool   // a suspect on one of its last two deliveries
 	isolated   bool   // counted in isolation.running

@@ -30,8 +30,6 @@ func (t *timers) wakeWorkerAt(at time.Time) {
 }
 
 func (c *consumer) timerLoop() {
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
 	for {
 		c.mu.Lock()
 		if c.life.stopped {
@@ -41,7 +39,7 @@ func (c *consumer) timerLoop() {
 		alarm := c.runTimersLocked(time.Now())
 		c.timers.alarm = alarm
 		c.unlockAndReport()
-		c.timers.wake.wait(timer, alarm)
+		c.timers.wake.wait(alarm)
 	}
 }
 

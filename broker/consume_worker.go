@@ -172,7 +172,7 @@ func (c *consumer) abandonLocked(t *task) {
 // beginCallLocked makes t the worker's task, and returns the handler's context.
 func (w *worker) beginCallLocked(t *task) context.Context {
 	w.call = handlerCall{task: t, retry: t.started, inOutage: w.outage.active(), afterOutageBegan: w.outage.doubts > 0}
-	t.started, t.regrouped, t.worker = true, false, w
+	t.started, t.regrouped, t.reason, t.worker = true, false, "", w
 	w.tasks.setState(t, running)
 	w.window.parallel = max(w.window.parallel, w.tasks.byState[running])
 	if w.limits.CumulativeAcks {

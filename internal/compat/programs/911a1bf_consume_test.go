@@ -178,3 +178,25 @@ func TestKeyKeepsItsOrderAcrossAGracefulRestart(t *testing.T) {
 		}
 	})
 }
+
+func TestFirstFailureAfterManyPostponementsIsRetried(t *testing.T) {
+	for _, key := range []string{"", "customer"} {
+		withBillingService(t, 0, func(t *testing.T, s *billingService) {
+			o := broker.ConsumeOptions{MaxAttempts: 5}
+			s.publish("reminder", key, 1)
+			stop := s.start(o, func(context.Context, *broker.Delivery) error { return broker.Postpone(nil, time.Hour) })
+			time.Sleep(20*time.Hour + time.Minute)
+			stop()
+			var tries atomic.Int64
+			s.start(o, func(context.Context, *broker.Delivery) error {
+				if tries.Add(1) < 5 {
+					return errRejected
+				}
+				return nil
+			})
+			if time.Sleep(2 * time.Hour); tries.Load() != 5 || s.deadLetters() != 0 {
+				t.Errorf("key %q: %d attempts, %d dead letters", key, tries.Load(), s.deadLetters())
+			}
+		})
+	}
+}
