@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"strconv"
 	"testing"
 	"time"
 
@@ -73,10 +72,9 @@ func (g *stage) client(t *testing.T) (client *kgo.Client) {
 	return client
 }
 
-// env is that of a child which kills itself at a step, after so many of them.
-func (g *stage) env(path, sink string, total int, step string, skip int) map[string]string {
-	return map[string]string{childFile: path, childURL: g.url + "?instance=a", childNames: g.names, childSink: sink,
-		childTotal: strconv.Itoa(total), childStep: step, childSkip: strconv.Itoa(skip)}
+// task describes a child that kills itself at a step, after it has passed that step skip times.
+func (g *stage) task(path, sink string, total int, step string, skip int) childTask {
+	return childTask{File: path, URL: g.url + "?instance=a", Names: g.names, Sink: sink, Total: total, Step: step, Skip: skip}
 }
 
 // config is that of a pipeline in this process, with what a child has too.
@@ -181,11 +179,11 @@ func killed(t *testing.T, g *stage, sink string) {
 		if step == "resolved" || step == "marked" {
 			skip = 0
 		}
-		if !spawn(t, g.env(path, sink, total, step, skip)) {
+		if !spawn(t, g.task(path, sink, total, step, skip)) {
 			t.Fatalf("the child wasn't killed at %q", step)
 		}
 	}
-	if spawn(t, g.env(path, sink, total, "", 0)) {
+	if spawn(t, g.task(path, sink, total, "", 0)) {
 		t.Fatal("the last child was killed")
 	}
 	switch sink {

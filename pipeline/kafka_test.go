@@ -100,10 +100,10 @@ func timeoutLoss(t *testing.T, g *stage) {
 	path := file(t)
 	s := openStore(t, path)
 	want := g.publish(t, total)
-	env := g.env(path, "transactional", total, "recorded", 3)
+	task := g.task(path, "transactional", total, "recorded", 3)
 	// Half of the transaction timeout, which the test waits for. Each checkpoint must fit into it.
-	env[childBudget] = "4s"
-	if !spawn(t, env) {
+	task.Budget = 4 * time.Second
+	if !spawn(t, task) {
 		t.Fatal("the child wasn't killed")
 	}
 	eventually(t, "the broker aborts the transaction", func() bool {
@@ -157,7 +157,7 @@ func TestFormerIDs(t *testing.T) {
 	path := file(t)
 	s := openStore(t, path)
 	want := g.publish(t, 120)
-	if !spawn(t, g.env(path, "transactional", 120, "prepared", 2)) {
+	if !spawn(t, g.task(path, "transactional", 120, "prepared", 2)) {
 		t.Fatal("the child wasn't killed")
 	}
 	config := g.config(t, s)

@@ -5,6 +5,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/onceline/onceline/internal/process"
 	"github.com/onceline/onceline/internal/testing/sidebyside"
 	"github.com/onceline/onceline/localstack"
 	"go.uber.org/goleak"
@@ -12,13 +13,7 @@ import (
 
 func TestMain(m *testing.M) {
 	localstack.RunIfChild()
-	if os.Getenv(childFile) != "" {
-		if err := child(); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
-		return
-	}
+	process.RunIfChild(childVariable, child, func(err error) { fmt.Fprintln(os.Stderr, err) })
 	sidebyside.Tests(4)
 	goleak.VerifyTestMain(m)
 }

@@ -20,7 +20,7 @@ func TestResolve(t *testing.T) {
 	path := file(t)
 	s := openStore(t, path)
 	g.publish(t, 120)
-	if !spawn(t, g.env(path, "transactional", 120, "recorded", 2)) {
+	if !spawn(t, g.task(path, "transactional", 120, "recorded", 2)) {
 		t.Fatal("the child wasn't killed")
 	}
 	list := func() pipeline.Status {
