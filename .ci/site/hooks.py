@@ -11,9 +11,12 @@ from mkdocs.structure.pages import Page
 
 ROOT = Path(__file__).resolve().parents[2]
 INDEX = "docs/README.md"
+FACTS = "docs/evidence/facts.md"
 CONTENT = ("*.md", "localstack/README.md", "docs/**/*.md", "docs/**/*.png")
 PAGE_LINK = re.compile(r"\[([^]]+)\]\(([^):#]+\.md)\)")
 LINK_PATH = re.compile(r"(?<=\]\()[^):#\s]+(?=[#)])")
+FENCED_CODE = re.compile(r"(^ *```.*?^ *```)", re.MULTILINE | re.DOTALL)
+FACT_ID = r"[A-Z]+-F-\d+"
 
 
 def resolve(page: str, link: str) -> str:
@@ -44,10 +47,19 @@ def on_files(files: Files, config: MkDocsConfig) -> None:
         files.append(File.generated(config, uri, abs_src_path=str(path)))
 
 
+def link_facts(text: str, page: str) -> str:
+    """Give each vendor fact an anchor, and link the other pages' citations outside code to it."""
+    if page == FACTS:
+        return re.sub(rf"(?m)^\| ({FACT_ID}) ", r'| <span id="\1">\1</span> ', text)
+    target = posixpath.relpath(FACTS, posixpath.dirname(page) or ".")
+    return re.sub(rf"`[^`]*`|\[[^]]*\]|({FACT_ID})", lambda m: f"[{m[1]}]({target}#{m[1]})" if m[1] else m[0], text)
+
+
 def on_page_markdown(markdown: str, page: Page, config: MkDocsConfig, files: Files) -> str:
-    """Point links to a folder at its README, and links to source files at the repository."""
+    """Adapt a page that is written for the repository to the site."""
 
     def rewrite(link: re.Match[str]) -> str:
+        """Point a link to a folder at its README, and a link to a source file at the repository."""
         path = resolve(page.file.src_uri, link[0])
         if f"{path}/README.md" in files.src_uris:
             return posixpath.join(link[0], "README.md")
@@ -55,6 +67,9 @@ def on_page_markdown(markdown: str, page: Page, config: MkDocsConfig, files: Fil
             return f"{config.extra['source_url']}/{path}"
         return link[0]
 
-    # Text in a comment that begins with "site:" is hidden in the repository, and shown here.
-    markdown = re.sub(r"<!-- site: (.*?) -->", r"\1", markdown)
-    return LINK_PATH.sub(rewrite, markdown)
+    def adapt(text: str) -> str:
+        text = re.sub(r"<!-- site: (.*?) -->", r"\1", text)  # text that only the site shows
+        text = re.sub(r"(?m)^ {2,3}- ", "    - ", text)  # MkDocs needs four spaces to nest a list
+        return link_facts(LINK_PATH.sub(rewrite, text), page.file.src_uri)
+
+    return "".join(part if FENCED_CODE.match(part) else adapt(part) for part in FENCED_CODE.split(markdown))

@@ -23,7 +23,7 @@ theme:
 
 plugins:
   - search:
-      separator: '[\s.,:;=()\[\]"/]+' # finds Consume in broker.Consume, and keeps KAF-F-42 whole
+      separator: '[\s\-.,:;=()\[\]"/]+' # finds Consume in broker.Consume
 
 markdown_extensions:
   - pymdownx.magiclink
