@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,12 +21,13 @@ type effectRow struct {
 	rtt         time.Duration // to the broker
 	onceline    measurement
 	byHand      measurement // nil if the row has no peer
+	peer        string      // the name of byHand, if it is not hand-written code
 }
 
 // A measurement returns one figure, or an error if a message was lost.
 type measurement func(context.Context, *effectTrial) (float64, error)
 
-var allEffectRows = slices.Concat(relayRows, inboxRows, []effectRow{endToEndRow})
+var allEffectRows = slices.Concat(relayRows, inboxRows, []effectRow{endToEndRow}, serviceRows)
 
 // effectSettings are the flags that apply only to the "Outbox and inbox" table.
 type effectSettings struct {
@@ -56,11 +58,11 @@ func runEffects(ctx context.Context, w io.Writer, s settings) bool {
 		servers, versions = append(servers, srv), append(versions, sys.title+" "+srv.Version)
 	}
 	var failures []error
-	fmt.Fprint(w, "| Outbox and inbox | Round trip to the broker | Onceline ÷ by hand |\n|---|---|---|\n")
+	fmt.Fprint(w, "| Outbox and inbox | Round trip to the broker | Onceline ÷ peer |\n|---|---|---|\n")
 	for _, r := range s.effects.rows {
 		results := []result{{name: "Onceline"}}
 		if r.byHand != nil {
-			results = append(results, result{name: "by hand"})
+			results = append(results, result{name: cmp.Or(r.peer, "by hand")})
 		}
 		for range s.rounds {
 			for i, measure := range []measurement{r.onceline, r.byHand}[:len(results)] {

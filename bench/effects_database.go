@@ -41,6 +41,10 @@ type dialect struct {
 	outboxColumns string
 	// analyze, followed by a table's name, updates the table's statistics.
 	analyze string
+	// randomMarkerAndKey has expressions for 16 random bytes and for a random 64-bit integer.
+	randomMarkerAndKey string
+	// countTransactions selects a name and the server's number of transactions. MySQL counts statements.
+	countTransactions string
 }
 
 // A handStore is the SQL of the hand-written outbox and inbox. Each method runs one transaction.

@@ -27,8 +27,10 @@ var mysqlDialect = dialect{
 			body longblob NOT NULL, KEY (due, id))`,
 	},
 	addOrder: mysqlAddOrder, addInvoice: mysqlAddInvoice,
-	outboxColumns: "topic, lane, hash, at, id, ordering, meta, body, due, added",
-	analyze:       "ANALYZE TABLE ",
+	outboxColumns:      "topic, lane, hash, at, id, ordering, meta, body, due, added",
+	analyze:            "ANALYZE TABLE ",
+	randomMarkerAndKey: "unhex(md5(uuid())), floor(rand() * 9e18)",
+	countTransactions:  "SHOW GLOBAL STATUS LIKE 'Questions'",
 }
 
 // handMySQL is a [handStore] that uses database/sql directly.

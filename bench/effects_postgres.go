@@ -26,8 +26,10 @@ var postgresDialect = dialect{
 		"CREATE INDEX ON outbox (due, id)",
 	},
 	addOrder: postgresAddOrder, addInvoice: postgresAddInvoice,
-	outboxColumns: "topic, lane, hash, at, id, key, meta, body, due, added",
-	analyze:       "VACUUM ANALYZE ",
+	outboxColumns:      "topic, lane, hash, at, id, key, meta, body, due, added",
+	analyze:            "VACUUM ANALYZE ",
+	randomMarkerAndKey: "uuid_send(gen_random_uuid()), (random() * 9e18)::bigint",
+	countTransactions:  "SELECT datname, xact_commit + xact_rollback FROM pg_stat_database WHERE datname = current_database()",
 }
 
 // handPostgres is a [handStore] that uses pgx directly.
