@@ -5,11 +5,16 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"path"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/console"
+	"github.com/onceline/onceline/internal/failed"
 )
 
 // probeTimeout limits the database query of a health check.
@@ -21,17 +26,72 @@ const probeTimeout = 2 * time.Second
 //     matter, because the outbox accepts events without it.
 //   - /health responds with a JSON object whose fields database, broker and consumers are "ok" or
 //     describe a problem. With a problem the status is 503. Use it for alerts, not for probes.
+//   - / and /console/ are the web console, with the dead letters, the outbox and the backlogs. By
+//     default it is read-only and serves only loopback clients; see Config.ConsoleToken and
+//     ConsoleChanges. The other two paths need no token.
 func (s *Service) Admin() http.Handler {
+	pages := s.openConsole()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch path.Base(r.URL.Path) {
-		case "readyz":
+		switch name := path.Base(r.URL.Path); {
+		case name == "readyz":
 			s.serveReadiness(w, r)
-		case "health":
+		case name == "health":
 			s.serveHealth(w, r)
+		case name == "console" && !strings.HasSuffix(r.URL.Path, "/"):
+			w.Header().Set("Location", "console/") // http.Redirect would drop a stripped prefix
+			w.WriteHeader(http.StatusSeeOther)
 		default:
-			http.NotFound(w, r)
+			pages.ServeHTTP(w, r)
 		}
 	})
+}
+
+// openConsole returns the service's console, and creates it on the first call.
+func (s *Service) openConsole() *console.Console {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.console != nil {
+		return s.console
+	}
+	scheme := s.link.profile.scheme
+	s.console = console.New(console.Options{
+		Brokers: []console.Broker{{Name: cmp.Or(scheme, "broker"), Scheme: scheme, OnlyGroups: s.declaredGroups,
+			Open: func(context.Context) (broker.Conn, error) { return s.link.current() }}},
+		Outbox:       s.db,
+		Failed:       func(context.Context) (*failed.Table, error) { return s.table, nil },
+		Embedded:     true,
+		Token:        s.config.ConsoleToken,
+		AllowChanges: s.config.ConsoleChanges,
+		ReadOnlyHint: "To make changes, set Config.ConsoleChanges, or use the onceline command.",
+		URLs:         []string{s.config.Database, s.config.Broker},
+		Log:          func(line string) { slog.Info("onceline", "action", line) },
+	})
+	return s.console
+}
+
+// closeConsole stops the console's background work.
+func (s *Service) closeConsole() {
+	s.mu.Lock()
+	pages := s.console
+	s.mu.Unlock()
+	if pages != nil {
+		_ = pages.Close() // it has no connection of its own, so it can't fail
+	}
+}
+
+// declaredGroups returns the groups that have a handler, sorted by name.
+func (s *Service) declaredGroups() (groups []broker.Entity) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, t := range s.topics {
+		for _, g := range t.groups {
+			groups = append(groups, g.entity)
+		}
+	}
+	slices.SortFunc(groups, func(a, b broker.Entity) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Group, b.Group))
+	})
+	return groups
 }
 
 func (s *Service) pingDatabase(ctx context.Context) error {
@@ -42,7 +102,7 @@ func (s *Service) pingDatabase(ctx context.Context) error {
 
 func (s *Service) serveReadiness(w http.ResponseWriter, r *http.Request) {
 	if err := s.pingDatabase(r.Context()); err != nil {
-		http.Error(w, "database: "+err.Error(), http.StatusServiceUnavailable)
+		http.Error(w, "database: "+s.console.Redact(err.Error()), http.StatusServiceUnavailable)
 		return
 	}
 	fmt.Fprintln(w, "ok")
@@ -57,7 +117,7 @@ func (s *Service) serveHealth(w http.ResponseWriter, r *http.Request) {
 	status, report := http.StatusOK, map[string]string{}
 	for part, err := range map[string]error{"database": s.pingDatabase(r.Context()), "broker": cmp.Or(err, health.Err), "consumers": health.Stall} {
 		if report[part] = "ok"; err != nil {
-			status, report[part] = http.StatusServiceUnavailable, err.Error()
+			status, report[part] = http.StatusServiceUnavailable, s.console.Redact(err.Error())
 		}
 	}
 	w.Header().Set("Content-Type", "application/json")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/internal/console"
 	"github.com/onceline/onceline/internal/failed"
 	"github.com/onceline/onceline/internal/sqlstore"
 )
@@ -41,6 +42,13 @@ type Config struct {
 	// Backoff sets the delays between attempts. The zero value doubles them from 1 s to 2 h,
 	// without jitter. If only Min or Max is zero, it has that default.
 	Backoff broker.Backoff
+
+	// ConsoleToken, if set, is required of every client of the web console in [Service.Admin]. It
+	// must have at least 16 characters. Without it, only loopback clients are served. Set it if a
+	// proxy on the same host forwards to the console.
+	ConsoleToken string
+	// ConsoleChanges lets the console correct, retry and delete dead letters and outbox rows.
+	ConsoleChanges bool
 
 	// ErrorHook gets the errors that no call returns, such as those of handlers or of a broker that
 	// is down. It is called concurrently and must not block. Nil logs a warning with slog.
@@ -73,6 +81,7 @@ type Service struct {
 	topics  map[string]*topic
 	invalid error                   // the errors of NewTopic and Handle
 	stop    context.CancelCauseFunc // ends Run; nil until Run is called
+	console *console.Console        // nil until Admin is called
 	closed  bool
 }
 
@@ -101,6 +110,8 @@ func (s *Service) open(ctx context.Context) (err error) {
 	switch {
 	case (c.Database == "") == (c.DB == nil):
 		return invalidf("set either Config.Database or Config.DB")
+	case c.ConsoleToken != "" && len(c.ConsoleToken) < console.MinToken:
+		return invalidf("Config.ConsoleToken must have at least %d characters", console.MinToken)
 	case c.Broker == "":
 		return invalidf("set Config.Broker to the broker's URL")
 	}
@@ -174,6 +185,7 @@ func (s *Service) Close() error {
 
 // release closes the parts that have been opened.
 func (s *Service) release() (err error) {
+	s.closeConsole()
 	if s.telemetry != nil {
 		err = s.telemetry.stores.Close()
 	}

@@ -32,6 +32,9 @@ func checkConsole(ctx context.Context, c *checker, work, command string) error {
 	if err := fillOutbox(ctx, database); err != nil {
 		return err
 	}
+	if err := fillFailed(ctx, database); err != nil {
+		return err
+	}
 	url, stopConsole, err := startConsole(ctx, command, "--url", brokers["nats"], "--database", database, "--allow-changes")
 	defer stopConsole()
 	if err != nil {
@@ -50,6 +53,7 @@ func checkConsole(ctx context.Context, c *checker, work, command string) error {
 	t.repairDeadLetters()
 	t.viewHostileMessages(url)
 	t.repairOutbox()
+	t.repairStoredDeadLetters()
 	t.postFromAnotherOrigin(url)
 	t.consentToRabbitMQScan(readOnlyURL)
 	t.publishAndInjectFault(upURL)
@@ -73,6 +77,7 @@ func (t *consoleTab) watchBacklog(conn broker.Conn) {
 	t.until("window.notReloaded && document.querySelector('.trend .line')")
 	t.see("Needs attention")
 	t.see("1 parked row orders")
+	t.until("document.getElementById('problems').getBoundingClientRect().bottom < 860")
 	t.inspect("overview")
 }
 
@@ -158,6 +163,31 @@ func (t *consoleTab) repairOutbox() {
 	t.see("Corrected and released row 5.")
 	t.click(`a[href^="./outbox-row"]`)
 	t.see("text, 9 B corrected")
+}
+
+func (t *consoleTab) repairStoredDeadLetters() {
+	t.click(`.bar nav a`)
+	t.click(`#problems a[href^="./failed"]`)
+	t.see("no customer * 9,000")
+	t.click(".messages summary")
+	t.inspect("failed")
+	t.click(".messages .open a")
+	t.see("Correct and retry")
+	t.fill("body", "{}")
+	t.click("#correct button")
+	t.see("Corrected 1 message")
+	t.click(".all [value=retry]")
+	t.see("8,999 in 1 group")
+	t.inspect("failed-confirm")
+	t.click("[name=confirmed]")
+	t.until("document.querySelector('progress, .note')")
+	t.step(func() error { return t.shot(t.ctx, "failed-progress-desktop") })
+	t.see("Scheduled a retry of 8,999 messages.")
+	t.click(`.bar nav a`)
+	t.see("9,000 messages Waiting for a retry")
+	t.click("#failed h2 a")
+	t.see("1,000 messages in 50 groups")
+	t.inspect("failed-hostile")
 }
 
 // postFromAnotherOrigin submits a form from another port, to which the browser adds the cookie.

@@ -17,6 +17,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/sqlite"
+	"github.com/onceline/onceline/internal/failed"
 )
 
 // markup is hostile content. Each part would run a script or request a path on the console.
@@ -160,6 +161,31 @@ func fillOutbox(ctx context.Context, path string) error {
 		}
 		if err == nil {
 			_, err = tx.ExecContext(ctx, "UPDATE onceline_outbox SET state = min(seq, 2), attempts = 1, reason = iif(seq = 1, 'the dedup window has passed', ?) WHERE seq IN (1, 2, 5)", markup)
+		}
+		return err
+	})
+}
+
+// fillFailed adds 10,000 dead letters of 50 groups to a SQLite file.
+func fillFailed(ctx context.Context, path string) error {
+	db, err := dedup.Open(ctx, "sqlite://"+path, dedup.OpenOptions{NoMaintenance: true})
+	if err != nil {
+		return err
+	}
+	defer db.Close()
+	table, err := failed.Open(ctx, db, true)
+	if err != nil {
+		return err
+	}
+	return table.Transact(ctx, func(tx *sql.Tx) (err error) {
+		for i := 0; i < 10_000 && err == nil; i++ {
+			group, cause := 49, fmt.Errorf("no customer c-%d", 3000+i)
+			if i >= 9000 {
+				group, cause = i%50, errors.New(markup)
+			}
+			m := broker.Message{ID: fmt.Sprint("invoice-", i), Body: fmt.Appendf(nil, `{"customer":"c-%d"}`, 3000+i)}
+			row := failed.NewRow(failed.Consumer("shop.invoices", fmt.Sprint("region-", group)), m)
+			_, err = table.Add(ctx, tx, row, failed.Result{Err: cause, Attempts: 25, Dead: true})
 		}
 		return err
 	})

@@ -27,7 +27,6 @@ import (
 const (
 	consoleTokenVariable = "ONCELINE_CONSOLE_TOKEN"
 	consoleAddress       = "127.0.0.1:8790"
-	minConsoleToken      = 16 // characters
 )
 
 type consoleFlags struct {
@@ -44,14 +43,15 @@ func newConsole() *cobra.Command {
 		Use:   "console --url URL [--database DATABASE]",
 		Short: "Serve a web console for backlogs, dead letters and the outbox",
 		Long: `Serve a web console, print its address, and run until interrupted. It shows the backlog of
-each group, the dead letters by reason, and with --database the outbox. It queries the broker
-only while a page is open, and reads dead letters only when you ask it to.
+each group, and the dead letters by reason. With --database it shows the outbox, and the retries
+and dead letters of a service built on package onceline; --url is then optional. It queries the
+broker only while a page is open, and reads a broker's dead letters only when you ask it to.
 
 The console lists the broker's topics and groups. If the broker can't list them, or the
 credentials may not, name them with --group, --subscription and --dead-letter.
 
-The console is read-only. With --allow-changes it can redrive and delete dead letters, and
-release and drop outbox rows. It logs each change to standard error. Reading a RabbitMQ quorum
+The console is read-only. With --allow-changes it can repair and delete dead letters and
+outbox rows. It logs each change to standard error. Reading a RabbitMQ quorum
 queue republishes its messages, so a read-only console asks for consent before each such scan.
 
 Beyond loopback, or with --allow-host, it needs a token: set ` + consoleTokenVariable + `, or
@@ -69,14 +69,14 @@ database can't be opened. An unreachable broker is reported on the pages.`,
 	}
 	flags := cmd.Flags()
 	secretFlag(flags, &f.url, "url", urlEnv, "broker URL; see 'onceline help urls'")
-	secretFlag(flags, &f.database, "database", database.OutboxEnv, "the outbox's database: postgres://…, mysql://… or a SQLite file")
+	secretFlag(flags, &f.database, "database", database.OutboxEnv, "the service's database: postgres://…, mysql://… or a SQLite file")
 	flags.StringVar(&f.schema, "schema", "", "PostgreSQL schema of the tables (default by search_path)")
 	flags.StringVar(&f.topic, "topic", "", "the topic of each --group that names none")
 	flags.StringArrayVar(&f.groups, "group", nil, "also show the group `[TOPIC/]GROUP`; repeatable")
 	flags.StringArrayVar(&f.subscriptions, "subscription", nil, "also show the subscription with this native `NAME`; repeatable")
 	flags.StringArrayVar(&f.deadLetters, "dead-letter", nil, "also show the dead letters of this dead-letter `TOPIC`; repeatable")
 	flags.StringArrayVar(&f.deadLetterSubscriptions, "dead-letter-subscription", nil, "also show the dead letters in the queue or subscription with this native `NAME`; repeatable")
-	flags.BoolVar(&f.allowChanges, "allow-changes", false, "allow redrive, delete, release and drop")
+	flags.BoolVar(&f.allowChanges, "allow-changes", false, "allow changes to dead letters and outbox rows")
 	flags.StringVar(&f.listen, "listen", "", "listen on `HOST:PORT` (default "+consoleAddress+", or a free port if that is taken)")
 	flags.StringArrayVar(&f.hosts, "allow-host", nil, "also serve requests for this host `NAME`, in addition to localhost and IP addresses; repeatable")
 	return cmd
@@ -124,8 +124,8 @@ func (f *consoleFlags) check(token string) error {
 	if f.url == "" && f.database == "" {
 		return fmt.Errorf("no broker: give --url, or set %s", urlEnv)
 	}
-	if token != "" && len(token) < minConsoleToken {
-		return fmt.Errorf("console: %s must have at least %d characters", consoleTokenVariable, minConsoleToken)
+	if token != "" && len(token) < console.MinToken {
+		return fmt.Errorf("console: %s must have at least %d characters", consoleTokenVariable, console.MinToken)
 	}
 	_, port, _ := net.SplitHostPort(cmp.Or(f.listen, consoleAddress))
 	if _, err := strconv.ParseUint(port, 10, 16); err != nil {
@@ -159,7 +159,7 @@ func (f *consoleFlags) run(ctx context.Context, stdout, stderr io.Writer) error 
 			return err
 		}
 		defer box.Close()
-		o.Outbox = box
+		o.Outbox, o.Failed = box, box.Failed
 	}
 	l, err := net.Listen("tcp", cmp.Or(f.listen, consoleAddress))
 	if err != nil && f.listen == "" {

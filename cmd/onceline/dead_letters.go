@@ -35,6 +35,7 @@ interrupted, or messages may have been missed, for example because a consumer ho
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newDeadLettersList(), newDeadLettersRedrive(), newDeadLettersDelete())
+	addDatabaseMode(cmd)
 	return cmd
 }
 

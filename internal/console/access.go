@@ -39,10 +39,10 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case c.o.Token == "" && (!isLoopback(r.RemoteAddr) || !isLoopback(r.Host)):
 		// Checking Host stops a web page whose name was rebound to a loopback address.
-		http.Error(w, "Without a token, the console serves only requests from and to localhost or a loopback address.", http.StatusForbidden)
+		http.Error(w, "Without a token, the console serves only requests from and to localhost or a loopback address."+c.tokenHint(), http.StatusForbidden)
 	case c.o.Token == "" && c.o.Embedded && isForwarded(r):
 		// A sidecar connects from loopback, and its client chooses the Host header.
-		http.Error(w, "Without a token, the console serves no requests through a proxy.", http.StatusForbidden)
+		http.Error(w, "Without a token, the console serves no requests through a proxy."+c.tokenHint(), http.StatusForbidden)
 	case !c.o.Embedded && !c.isOwnHost(r.Host):
 		http.Error(w, "The console does not serve this host name. Use its IP address, or name the host with --allow-host (for onceline up: --advertise).", http.StatusForbidden)
 	case isCrossOrigin(r):
@@ -55,6 +55,13 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		c.renderSignIn(w, false)
 	}
+}
+
+func (c *Console) tokenHint() string {
+	if c.o.Embedded {
+		return " Set Config.ConsoleToken to serve other clients."
+	}
+	return ""
 }
 
 // withoutPrefix returns a copy of r whose path is relative to the console's directory.

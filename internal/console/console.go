@@ -19,6 +19,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/internal/failed"
 )
 
 // Options configures a [Console].
@@ -26,10 +27,13 @@ type Options struct {
 	Brokers []Broker
 	// Outbox, if not nil, adds the outbox page.
 	Outbox Outbox
+	// Failed, if not nil, returns the table of failed messages, or [failed.ErrNoTable]. It is
+	// called for each use, so a table that a service creates later is found.
+	Failed func(ctx context.Context) (*failed.Table, error)
 	// Faults, if not nil, marks the brokers as emulators, and adds the pages that publish a
 	// message and inject faults.
 	Faults Faults
-	// AllowChanges enables every request that changes a broker or the outbox.
+	// AllowChanges enables every request that changes a broker or the database.
 	AllowChanges bool
 	// ReadOnlyHint is a sentence that tells how to allow changes. The default names --allow-changes.
 	ReadOnlyHint string
@@ -61,6 +65,9 @@ type Broker struct {
 	Groups, DeadLetters []broker.Entity
 	// ListGroups, if not nil, is used if the broker's protocol can't list its groups.
 	ListGroups func(ctx context.Context) ([]broker.Entity, error)
+	// OnlyGroups, if not nil, returns the only entities that are shown. The broker's other groups
+	// and its dead letters can then be neither seen nor changed.
+	OnlyGroups func() []broker.Entity
 }
 
 const (
@@ -75,6 +82,9 @@ const (
 	maxForm = 1 << 20
 )
 
+// MinToken is the least length that callers should require of [Options].Token.
+const MinToken = 16
+
 // Console is the console's HTTP handler.
 type Console struct {
 	o        Options
@@ -84,6 +94,8 @@ type Console struct {
 	mux      *http.ServeMux
 
 	outboxCounts cache[map[string]dedup.OutboxBacklog]
+	failedCounts cache[[]failed.GroupCount]
+	failedJobs   jobList
 
 	// ctx is the context of background work, which outlives the request that starts it.
 	ctx     context.Context
@@ -106,8 +118,8 @@ func New(o Options) *Console {
 	c.mux.Handle("GET /static/", http.FileServerFS(files))
 	c.handle("POST /sign-in", c.signIn)
 	c.handle("GET /{$}", c.showOverview)
+	c.handle("GET /dead-letters", c.showDeadLetters)
 	if len(c.sources) > 0 {
-		c.handle("GET /dead-letters", c.showDeadLetters)
 		c.handle("POST /scan", c.startScan)
 		c.handle("POST /stop", c.stopJob)
 		c.handleChange("POST /dead-letters", c.changeDeadLetters)
@@ -116,6 +128,11 @@ func New(o Options) *Console {
 		c.handle("GET /outbox", c.showOutbox)
 		c.handleChange("POST /outbox", c.changeOutbox)
 		c.handleStored("/outbox-row", outboxTitle, c.loadOutboxRow)
+	}
+	if o.Failed != nil {
+		c.handle("GET /failed", c.showFailed)
+		c.handleChange("POST /failed", c.changeFailed)
+		c.handleStored("/failed-message", deadLettersTitle, c.loadFailedMessage)
 	}
 	if o.Faults != nil {
 		c.handle("GET /publish", c.showPublish)

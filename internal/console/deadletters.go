@@ -43,13 +43,18 @@ func (r *request) deadLetterEntity(ctx context.Context) (broker.Entity, error) {
 func (c *Console) showDeadLetters(r *request) error {
 	ctx, cancel := context.WithTimeout(r.Context(), pageWait)
 	defer cancel()
-	p := deadLettersPage{From: r.Form.Get("from"), ScanWarning: r.source.sideEffects().Scan}
-	if p.From == "" {
-		all := overviewPage{inventory: r.source.inventory(ctx), Filter: r.Form.Get("filter")}
-		all.DeadLetters = r.source.startTable(all.deadLetters, all.Filter, hasMessages)(ctx)
+	if r.Form.Get("from") == "" || r.source == nil {
+		all := overviewPage{Filter: r.Form.Get("filter")}
+		c.countFailed()
+		if r.source != nil {
+			all.inventory = r.source.inventory(ctx)
+			all.DeadLetters = r.source.startTable(all.deadLetters, all.Filter, hasMessages)(ctx)
+		}
+		c.awaitFailedCounts(ctx, &all)
 		c.render(r, http.StatusOK, "dead-letter-topics", deadLettersTitle, all)
 		return nil
 	}
+	p := deadLettersPage{From: r.Form.Get("from"), ScanWarning: r.source.sideEffects().Scan}
 	from, err := r.deadLetterEntity(ctx)
 	if err != nil {
 		return err

@@ -74,7 +74,7 @@ func TestSlowScanShowsProgressAndEnds(t *testing.T) {
 		r.post("/stop?from=orders.dead", "").want(200, "This list is incomplete. stopped on request", "Reasons bad 1")
 		r.post(scanPath, "").want(200, "Scanning…")
 		time.Sleep(3 * time.Minute)
-		r.get(deadPage).want(200, "This list is incomplete. the broker returned no message")
+		r.get(deadPage).want(200, "This list is incomplete. the server returned no message")
 		r.post(scanPath, "").want(200, "Scanning…") // Close must end this scan
 	})
 }

@@ -2,8 +2,10 @@ package console
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -23,6 +25,7 @@ type job struct {
 	Title   string       // such as "Scanning"
 	Total   int64        // the messages to change, or 0 if that is unknown
 	Changed atomic.Int64 // counted only by a change of a whole reason
+	id      string
 	started time.Time
 	scanned atomic.Int64
 	stop    context.CancelCauseFunc
@@ -42,7 +45,7 @@ type jobFunc func(ctx context.Context, conn broker.Conn, progress func(scanned i
 
 var (
 	errStopped = errors.New("stopped on request")
-	errStalled = errors.New("the broker returned no message for " + stallTimeout.String())
+	errStalled = errors.New("the server returned no message for " + stallTimeout.String())
 )
 
 // causeOf returns the reason why ctx ended, if it has, and otherwise err.
@@ -72,37 +75,42 @@ func (j *job) wait(ctx context.Context) {
 	}
 }
 
-// jobOf returns the latest job of a dead-letter entity, or nil.
-func (s *source) jobOf(name string) *job {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.jobs[name]
+// jobList has the latest job of each dead-letter entity of a broker, or of each reason in the
+// database.
+type jobList struct {
+	mu     sync.Mutex
+	latest map[string]*job
 }
 
-// startJob starts j in place of previous, which must still be the entity's latest job.
-func (s *source) startJob(name string, j, previous *job, do jobFunc) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.jobs[name] != previous || previous != nil && !previous.finished() {
+// jobOf returns the latest job with this name, or nil.
+func (l *jobList) jobOf(name string) *job {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.latest[name]
+}
+
+// start starts j in place of previous, which must still be the latest job with this name.
+func (l *jobList) start(c *Console, name string, j, previous *job, do func(context.Context, func(scanned int64)) jobResult) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.latest[name] != previous || previous != nil && !previous.finished() {
 		return statusErrorf(http.StatusConflict, "Another scan or change of these dead letters is in progress. Nothing was started.")
 	}
-	if previous == nil && len(s.jobs) == maxJobs && !s.forgetOldestJobLocked() {
-		return statusErrorf(http.StatusConflict, "%d scans or changes are in progress on this broker. Wait for one, or stop it.", maxJobs)
+	if previous == nil && len(l.latest) == maxJobs && !l.forgetOldestJobLocked() {
+		return statusErrorf(http.StatusConflict, "%d scans or changes are in progress. Wait for one, or stop it.", maxJobs)
 	}
-	ctx, stop := context.WithCancelCause(s.console.ctx)
-	j.started, j.stop, j.done = time.Now(), stop, make(chan struct{})
-	s.jobs[name] = j
-	s.console.inBackground(func() {
+	if l.latest == nil {
+		l.latest = map[string]*job{}
+	}
+	ctx, stop := context.WithCancelCause(c.ctx)
+	j.id, j.started, j.stop, j.done = rand.Text(), time.Now(), stop, make(chan struct{})
+	l.latest[name] = j
+	c.inBackground(func() {
 		defer close(j.done)
 		defer stop(nil)
 		stalled := time.AfterFunc(stallTimeout, func() { stop(errStalled) })
 		defer stalled.Stop()
-		conn, err := s.connect(ctx)
-		if err != nil {
-			j.outcome.Problems = []string{s.console.errorText(causeOf(ctx, err))}
-			return
-		}
-		j.outcome = do(ctx, conn, func(scanned int64) {
+		j.outcome = do(ctx, func(scanned int64) {
 			j.scanned.Store(scanned)
 			stalled.Reset(stallTimeout)
 		})
@@ -110,15 +118,26 @@ func (s *source) startJob(name string, j, previous *job, do jobFunc) error {
 	return nil
 }
 
+// startJob is [jobList.start] for a job that needs the broker.
+func (s *source) startJob(name string, j, previous *job, do jobFunc) error {
+	return s.start(s.console, name, j, previous, func(ctx context.Context, progress func(int64)) jobResult {
+		conn, err := s.connect(ctx)
+		if err != nil {
+			return jobResult{Problems: []string{s.console.errorText(causeOf(ctx, err))}}
+		}
+		return do(ctx, conn, progress)
+	})
+}
+
 // forgetOldestJobLocked removes the oldest finished job, and reports whether there was one.
-func (s *source) forgetOldestJobLocked() bool {
+func (l *jobList) forgetOldestJobLocked() bool {
 	var oldest *job
 	var oldestName string
-	for name, j := range s.jobs {
+	for name, j := range l.latest {
 		if j.finished() && (oldest == nil || j.started.Before(oldest.started)) {
 			oldest, oldestName = j, name
 		}
 	}
-	delete(s.jobs, oldestName)
+	delete(l.latest, oldestName)
 	return oldest != nil
 }

@@ -27,6 +27,7 @@ type overviewPage struct {
 	Filter              string
 	Interval            time.Duration
 	Groups, DeadLetters table
+	Failed              failedGroups
 }
 
 // table is the entities that match a filter, with those that need attention first.

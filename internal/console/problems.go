@@ -41,6 +41,7 @@ func (p *problems) add(found []problem, kind, page string) {
 
 // countRows starts the counts in the database that are out of date.
 func (c *Console) countRows() {
+	c.countFailed()
 	if c.o.Outbox != nil {
 		startCount(c, &c.outboxCounts, c.o.Outbox.OutboxBacklogs)
 	}
@@ -71,6 +72,13 @@ func awaitCount[T any](ctx context.Context, c *Console, counts *cache[T], p *pro
 func (c *Console) findProblems(ctx context.Context, r *request, p *overviewPage) {
 	var dead, late []problem
 	var unknownCounts, unknownAges int64
+	c.awaitFailedCounts(ctx, p)
+	var retries int64
+	for _, g := range p.Failed {
+		if retries += g.Retrying + g.Blocked; g.Dead > 0 {
+			dead = append(dead, problem{plural(g.Dead, "dead letter"), g.Topic + "/" + g.Group, "in the database", r.link("failed", "topic", g.Topic, "group", g.Group), g.Dead})
+		}
+	}
 	for _, e := range p.DeadLetters {
 		if n := e.Waiting.Value + e.InFlight.Value; e.Alarm {
 			dead = append(dead, problem{plural(n, "dead letter"), e.Name, "on the broker", r.link("dead-letters", "from", e.Name), n})
@@ -78,7 +86,7 @@ func (c *Console) findProblems(ctx context.Context, r *request, p *overviewPage)
 			unknownCounts++
 		}
 	}
-	p.add(dead, "topics with dead letters", r.link("dead-letters"))
+	p.add(dead, "with dead letters", r.link("dead-letters"))
 	if c.o.Outbox != nil {
 		c.findOutboxProblems(ctx, r, p)
 	}
@@ -90,6 +98,9 @@ func (c *Console) findProblems(ctx context.Context, r *request, p *overviewPage)
 		}
 	}
 	p.add(late, "groups are behind", "#groups")
+	if retries > 0 {
+		p.Problems = append(p.Problems, problem{Label: plural(retries, "message"), Name: "Waiting for a retry", Detail: "in the database", URL: "#failed"})
+	}
 	if unknownCounts > 0 {
 		p.Unchecked = append(p.Unchecked, "The number of messages is unknown for "+plural(unknownCounts, "dead-letter topic")+".")
 	}

@@ -64,7 +64,7 @@ func (c *Console) render(r *request, status int, name, title string, data any) {
 		shown       bool
 	}{
 		{"Overview", "", true},
-		{"Dead letters", "dead-letters", len(c.sources) > 0},
+		{"Dead letters", "dead-letters", len(c.sources) > 0 || c.o.Failed != nil},
 		{"Outbox", "outbox", c.o.Outbox != nil},
 		{"Publish", "publish", c.o.Faults != nil},
 		{"Faults", "faults", c.o.Faults != nil},

@@ -73,6 +73,7 @@ type message struct {
 	Headers                 broker.Headers
 	MoreHeaders             int
 	Body                    body
+	URL                     string // the message's own page, if it has one
 
 	// destination is the exact source topic, which SourceTopic may show in part.
 	destination string

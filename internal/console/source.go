@@ -80,6 +80,7 @@ func (c *cache[T]) wait(ctx context.Context) reading[T] {
 // source is a broker and what the console has read from it.
 type source struct {
 	Broker
+	jobList
 	console *Console
 	conn    cache[broker.Conn]
 	listed  cache[[]broker.Entity]
@@ -90,11 +91,10 @@ type source struct {
 
 	mu     sync.Mutex
 	gauges map[string]*gauge // by entityKey
-	jobs   map[string]*job   // the latest job of each dead-letter entity, by entityName
 }
 
 func newSource(c *Console, b Broker) *source {
-	s := &source{Broker: b, console: c, interval: refreshEvery, slots: make(chan struct{}, 8), gauges: map[string]*gauge{}, jobs: map[string]*job{}}
+	s := &source{Broker: b, console: c, interval: refreshEvery, slots: make(chan struct{}, 8), gauges: map[string]*gauge{}}
 	if strings.EqualFold(b.Scheme, "servicebus") && c.o.Faults == nil {
 		// A count costs up to 32 credits, and all clients of a Standard namespace share 1,000 a
 		// second (SB-F-600). At the usual rate, an open page could throttle them.
@@ -159,6 +159,7 @@ var deadLetterName = regexp.MustCompile(`(?i)(^|[._-])(dead|deadletters?|dlq|dlt
 type inventory struct {
 	groups, deadLetters []broker.Entity // groups includes the topics that have none
 
+	Fixed    bool   // the groups are those of Broker.OnlyGroups
 	Pending  bool   // the first listing is in progress
 	Unlisted string // why the broker can't list its entities
 	Error    string // why the last listing failed
@@ -175,6 +176,10 @@ func (inv inventory) findDeadLetters(name string) (broker.Entity, bool) {
 
 // inventory returns the entities that are known when the listing finishes or ctx ends.
 func (s *source) inventory(ctx context.Context) inventory {
+	if s.OnlyGroups != nil {
+		_, _ = s.connect(ctx) // knownInventory reports the error
+		return s.knownInventory()
+	}
 	maxAge := 6 * s.interval
 	if s.console.o.Faults != nil {
 		maxAge = 0 // listing an emulator is cheap, and its entities change often
@@ -186,6 +191,9 @@ func (s *source) inventory(ctx context.Context) inventory {
 
 // knownInventory is like inventory, but does not query the broker.
 func (s *source) knownInventory() inventory {
+	if s.OnlyGroups != nil {
+		return inventory{groups: s.OnlyGroups(), Error: s.console.errorText(s.conn.get().Err), Fixed: true}
+	}
 	listed := s.listed.get()
 	inv := inventory{Pending: listed.At.IsZero()}
 	if errors.Is(listed.Err, broker.ErrUnsupported) {

@@ -16,6 +16,8 @@ type Filter struct {
 	Topic, Group, ID string
 	// Reason matches the whole of a dead letter's Reason or Error.
 	Reason string
+	// Seqs selects the dead letters that have one of these values as their Seq.
+	Seqs []int64
 }
 
 // where returns the filter as a WHERE clause.
@@ -40,6 +42,12 @@ func (f Filter) where() (clause string, args []any) {
 	if f.Reason != "" {
 		add("(reason = ? OR last_error = ?)", f.Reason, f.Reason)
 	}
+	if len(f.Seqs) > 0 {
+		add("seq IN (?" + strings.Repeat(", ?", len(f.Seqs)-1) + ")")
+		for _, seq := range f.Seqs {
+			args = append(args, seq)
+		}
+	}
 	return clause, args
 }
 
@@ -52,6 +60,11 @@ type DeadLetter struct {
 	Attempts     int
 	FailedAt     time.Time
 	Seq          int64 // grows in the order in which messages were stored
+}
+
+// AsBrokerMessage returns d in the form of a broker's dead letter, with its group as the source.
+func (d DeadLetter) AsBrokerMessage() *broker.DeadLetteredMessage {
+	return &broker.DeadLetteredMessage{Message: d.Message, Reason: d.Error, Source: d.Group, SourceTopic: d.Topic, Attempts: d.Attempts, FailedAt: d.FailedAt}
 }
 
 // List returns up to limit dead letters whose Seq is above after, in the order of Seq.
@@ -77,7 +90,10 @@ type ReasonCount struct {
 	Count                int
 }
 
-// Reasons counts dead letters by group and reason. It returns the 1,000 largest counts, in order.
+// MaxReasons limits the result of [Table.Reasons].
+const MaxReasons = 1000
+
+// Reasons counts dead letters by group and reason. It returns the largest counts, in order.
 func (t *Table) Reasons(ctx context.Context, f Filter) (counts []ReasonCount, err error) {
 	var c ReasonCount
 	var consumer string
@@ -85,7 +101,7 @@ func (t *Table) Reasons(ctx context.Context, f Filter) (counts []ReasonCount, er
 	err = t.query(ctx, t.db.SQL, []any{&consumer, &c.Reason, &c.Count}, func() {
 		c.Topic, c.Group, _ = strings.Cut(consumer, "/")
 		counts = append(counts, c)
-	}, "SELECT consumer, reason, count(*) FROM {table}"+where+" GROUP BY consumer, reason ORDER BY 3 DESC, 1, 2 LIMIT 1000", args...)
+	}, "SELECT consumer, reason, count(*) FROM {table}"+where+" GROUP BY consumer, reason ORDER BY 3 DESC, 1, 2 LIMIT ?", append(args, MaxReasons)...)
 	return counts, err
 }
 

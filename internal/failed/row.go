@@ -1,6 +1,7 @@
 package failed
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -76,7 +77,8 @@ func describe(err error) (reason, text string) {
 	if p := (*broker.PanicError)(nil); errors.As(err, &p) {
 		reason, _, _ = strings.Cut(text, "\n") // the stack follows
 	}
-	return cleanText(reasonPattern(reason), maxReason), text
+	// In a Filter, an empty reason would select every dead letter.
+	return cmp.Or(cleanText(reasonPattern(reason), maxReason), "(no reason)"), text
 }
 
 var word = regexp.MustCompile(`[-_\pL\pN]{4,}`)

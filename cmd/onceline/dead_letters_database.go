@@ -1,0 +1,134 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/onceline/onceline/cmd/onceline/internal/database"
+	"github.com/onceline/onceline/cmd/onceline/internal/inspect"
+	"github.com/onceline/onceline/internal/failed"
+	"github.com/onceline/onceline/internal/input"
+)
+
+const databaseModeHelp = `
+
+A service built on package onceline keeps its dead letters in its database. Give --database in
+place of --url and --dead-letter; --topic and --group then narrow the selection. No broker is
+needed, and listing has no side effects. A redrive gives each message a new series of attempts,
+only in the group that failed, and in the order of its key.`
+
+// databaseModeFlags are the flags that work with --database.
+var databaseModeFlags = slices.Concat(deadLetterFilters, []string{"database", "schema", "topic", "group", "limit", "json", "full", "dry-run", "all", "file"})
+
+// addDatabaseMode extends the dead-letters commands to the table of a service.
+func addDatabaseMode(parent *cobra.Command) {
+	reasons := &cobra.Command{
+		Use:   "reasons --database DATABASE",
+		Short: "Count the dead letters in a service's database by reason",
+		Long: `Count the dead letters of a service built on package onceline by topic, group and reason, the
+largest count first. A reason has * in place of IDs, and works as --reason of the other commands.
+
+Exit codes: 0 done; 2 a wrong command line, or the database is not a service's; 3 the database is
+unreachable.`,
+		Args: cobra.NoArgs,
+	}
+	reasons.Flags().Bool("json", false, "print each count as a JSON object")
+	correct := &cobra.Command{
+		Use:   "correct --database DATABASE --topic TOPIC --group GROUP --file FILE",
+		Short: "Replace the content of a dead letter in a service's database",
+		Long: `Read one message in the format of "list --json", and store its body and headers in the group's
+dead letter with the same ID and key. It stays a dead letter until you redrive it.
+
+Exit codes: 0 done; 1 there is no such dead letter; 2 a wrong command line or file, or the database
+is not a service's; 3 the database is unreachable.`,
+		Example: `  onceline dead-letters list --database shop.db --topic orders --group billing --id order-17 --json > message.json
+  onceline dead-letters correct --database shop.db --topic orders --group billing --file message.json
+  onceline dead-letters redrive --database shop.db --topic orders --group billing --id order-17`,
+		Args: cobra.NoArgs,
+	}
+	correct.Flags().String("file", "", "the corrected message as JSON; - is standard input")
+	for _, cmd := range parent.Commands() {
+		cmd.Example += fmt.Sprintf("\n  onceline dead-letters %s --database postgres://ops@db/shop --group billing --reason 'no customer *'", cmd.Name())
+	}
+	parent.Long += databaseModeHelp
+	parent.AddCommand(reasons, correct)
+	for _, cmd := range parent.Commands() {
+		addDatabaseFlags(cmd)
+	}
+}
+
+// addDatabaseFlags makes cmd work on a database, unless its command line names a broker.
+func addDatabaseFlags(cmd *cobra.Command) {
+	var address, schema string
+	flags, onBroker := cmd.Flags(), cmd.RunE
+	secretFlag(flags, &address, "database", database.OutboxEnv, "the database of a service built on package onceline: postgres://…, mysql://… or a SQLite file")
+	flags.StringVar(&schema, "schema", "", "PostgreSQL schema of the tables (default by search_path)")
+	added := []string{"database", "schema"}
+	for _, name := range []string{"topic", "group"} {
+		usage := "with --database, select the messages of this " + name
+		if flag := flags.Lookup(name); flag != nil {
+			flag.Usage += "; " + usage
+		} else {
+			flags.String(name, "", usage)
+			added = append(added, name)
+		}
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		namesBroker := slices.ContainsFunc([]string{"url", "dead-letter", "subscription"}, flags.Changed)
+		switch i := slices.IndexFunc(added, flags.Changed); {
+		case namesBroker && i >= 0:
+			return fmt.Errorf("dead-letters: --%s applies to a database, and can't be combined with --url, --dead-letter or --subscription", added[i])
+		case namesBroker, onBroker != nil && address == "" && i < 0:
+			return onBroker(cmd, args)
+		}
+		s, err := parseDatabaseMode(cmd)
+		if err != nil {
+			return fmt.Errorf("dead-letters: %w", err)
+		}
+		return database.WithFailed(cmd.Context(), address, schema, func(table *failed.Table) error { return s.Run(cmd.Context(), table, cmd.Name()) })
+	}
+}
+
+// parseDatabaseMode validates the flags. One that the command lacks has its zero value.
+func parseDatabaseMode(cmd *cobra.Command) (s inspect.Stored, err error) {
+	flags := cmd.Flags()
+	text := func(name string) string { value, _ := flags.GetString(name); return value }
+	isSet := func(name string) bool { value, _ := flags.GetBool(name); return value }
+	s = inspect.Stored{Scope: failed.Filter{Topic: cmp.Or(text("topic"), text("source-topic")), Group: text("group")},
+		Reason: text("reason"), File: text("file"), JSON: isSet("json"), Full: isSet("full"), DryRun: isSet("dry-run"),
+		Stdin: cmd.InOrStdin(), Stdout: cmd.OutOrStdout(), Stderr: cmd.ErrOrStderr()}
+	s.Limit, _ = flags.GetInt64("limit")
+	if flags.Changed("id") {
+		s.IDs = flags.Lookup("id").Value.(pflag.SliceValue).GetSlice()
+	}
+	flags.Visit(func(flag *pflag.Flag) {
+		if !slices.Contains(databaseModeFlags, flag.Name) {
+			err = fmt.Errorf("--%s applies only to a broker", flag.Name)
+		} else if flag.Value.String() == "" || flag.Name == "id" && slices.Contains(s.IDs, "") {
+			err = fmt.Errorf("--%s is empty", flag.Name) // an unset shell variable would select every message
+		}
+	})
+	var sinceErr, beforeErr error
+	s.Since, sinceErr = parseTimeFlag("since", text("since"), time.Now(), input.Times{})
+	s.Before, beforeErr = parseTimeFlag("before", text("before"), time.Now(), input.Times{})
+	switch err = cmp.Or(err, sinceErr, beforeErr); {
+	case err != nil:
+	case !s.Before.IsZero() && !s.Since.Before(s.Before):
+		err = errors.New("--since must be earlier than --before")
+	case s.Limit < 0:
+		err = errors.New("--limit must not be negative")
+	case flags.Changed("source-topic") && text("source-topic") != s.Scope.Topic:
+		err = errors.New("a dead letter in a database can't move to another topic, so --topic and --source-topic must be equal")
+	case cmd.Name() == "delete" && isSet("all") == slices.ContainsFunc(deadLetterFilters, flags.Changed):
+		err = errors.New("give either a filter (--id, --reason, --source-topic, --since, --before) or --all")
+	case cmd.Name() == "correct" && (s.Scope.Topic == "" || s.Scope.Group == "" || s.File == ""):
+		err = errors.New("correct needs --topic, --group and --file")
+	}
+	return s, err
+}

@@ -1,0 +1,207 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/failed"
+)
+
+// failedPageSize is small, because the whole body of each listed message is read.
+const failedPageSize = 25
+
+// failedGroups is the groups that have rows in the table of failed messages, the worst first.
+type failedGroups []failed.GroupCount
+
+// Rows returns the rows that are shown.
+func (g failedGroups) Rows() failedGroups { return g[:min(len(g), maxRows)] }
+
+func (c *Console) countFailed() {
+	if c.o.Failed == nil {
+		return
+	}
+	startCount(c, &c.failedCounts, func(ctx context.Context) ([]failed.GroupCount, error) {
+		table, err := c.o.Failed(ctx)
+		if errors.Is(err, failed.ErrNoTable) {
+			return nil, nil
+		} else if err != nil {
+			return nil, err
+		}
+		return table.Counts(ctx)
+	})
+}
+
+func (c *Console) awaitFailedCounts(ctx context.Context, p *overviewPage) {
+	if c.o.Failed == nil {
+		return
+	}
+	for _, g := range awaitCount(ctx, c, &c.failedCounts, &p.problems, "the dead letters in the database") {
+		if containsFold(g.Topic+"/"+g.Group, p.Filter) {
+			p.Failed = append(p.Failed, g)
+		}
+	}
+	slices.SortStableFunc(p.Failed, func(a, b failed.GroupCount) int {
+		return cmp.Or(cmp.Compare(b.Dead, a.Dead), cmp.Compare(b.Retrying+b.Blocked, a.Retrying+a.Blocked))
+	})
+}
+
+// failedPage is the dead letters in the database, of one group or of all, by reason.
+type failedPage struct {
+	failed.Filter // without the reason
+	Reasons       []*failedReason
+	Partial       bool          // there are more reasons, so a count may be too low
+	Current       *failedReason // nil if the request names no reason that has dead letters
+	Messages      []*message    // each Number is the row's Seq
+	Next          string        // the parameter "after" of the next page, if there is one
+	Running       *job
+	jobResult
+	Action string // "retry" or "delete", on the confirmation page
+
+	table   *failed.Table
+	request *request
+}
+
+type failedReason struct {
+	Key    string // stands for the text in URLs, because the text may have a password
+	Title  string
+	Count  int64
+	Groups int
+	text   string
+}
+
+// Name describes the groups that the page covers.
+func (p *failedPage) Name() string {
+	return cmp.Or(strings.Trim(p.Topic+"/"+p.Group, "/"), "all groups")
+}
+
+// scope returns the parameters of the page's URL, followed by more.
+func (p *failedPage) scope(more ...string) []string {
+	return append([]string{"topic", p.Topic, "group", p.Group, "id", p.ID, "reason", p.request.Form.Get("reason")}, more...)
+}
+
+// Link returns the page's URL with more parameters.
+func (p *failedPage) Link(more ...string) string {
+	return p.request.link("failed", p.scope(more...)...)
+}
+
+// currentFilter selects the dead letters with the current reason.
+func (p *failedPage) currentFilter() failed.Filter {
+	f := p.Filter
+	f.Reason = p.Current.text
+	return f
+}
+
+func newFailedPage(r *request) *failedPage {
+	return &failedPage{request: r, Filter: failed.Filter{Topic: r.Form.Get("topic"), Group: r.Form.Get("group"), ID: r.Form.Get("id")}}
+}
+
+func (c *Console) readReasons(ctx context.Context, p *failedPage) (err error) {
+	if p.table, err = c.o.Failed(ctx); err != nil {
+		return err
+	}
+	counts, err := p.table.Reasons(ctx, p.Filter)
+	byText := map[string]*failedReason{}
+	for _, n := range counts {
+		g := byText[n.Reason]
+		if g == nil {
+			key, _, _ := strings.Cut(c.sign("reason", n.Reason), ".")
+			g = &failedReason{Key: key, Title: c.sanitizeLine(n.Reason, maxReason), text: n.Reason}
+			byText[n.Reason], p.Reasons = g, append(p.Reasons, g)
+		}
+		g.Count, g.Groups = g.Count+int64(n.Count), g.Groups+1
+		if g.Key == p.request.Form.Get("reason") {
+			p.Current = g
+		}
+	}
+	slices.SortStableFunc(p.Reasons, func(a, b *failedReason) int { return cmp.Compare(b.Count, a.Count) })
+	p.Partial = len(counts) == failed.MaxReasons
+	return err
+}
+
+func (c *Console) readFailedMessages(ctx context.Context, p *failedPage, f failed.Filter, after int64) error {
+	letters, err := p.table.List(ctx, f, after, failedPageSize+1)
+	if len(letters) > failedPageSize {
+		letters, p.Next = letters[:failedPageSize], fmt.Sprint(letters[failedPageSize-1].Seq)
+	}
+	for _, d := range letters {
+		m := c.describeMessage(d.AsBrokerMessage(), int(d.Seq))
+		m.URL = p.request.link("failed-message", "row", fmt.Sprint(d.Seq))
+		p.Messages = append(p.Messages, m)
+	}
+	return err
+}
+
+func (c *Console) showFailed(r *request) error {
+	p := newFailedPage(r)
+	if j := c.failedJobs.jobOf(p.Link()); j != nil && (!j.finished() || j.id == r.Form.Get("job")) {
+		ctx, cancel := context.WithTimeout(r.Context(), pageWait)
+		defer cancel()
+		if j.wait(ctx); !j.finished() {
+			p.Running = j
+			c.render(r, http.StatusOK, "failed", deadLettersTitle, p)
+			return nil
+		}
+		p.jobResult = j.outcome
+	} else if r.Form.Has("job") {
+		p.Problems = []string{"This process has no record of the change, which may be running on another replica. Reload the page to see what is left."}
+	}
+	after, err := strconv.ParseInt(cmp.Or(r.Form.Get("after"), "0"), 10, 64)
+	if err != nil {
+		return statusErrorf(http.StatusBadRequest, "The parameter after must be a row number.")
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
+	defer cancel()
+	if err := c.readReasons(ctx, p); err != nil {
+		return err
+	}
+	if len(p.Reasons) > 0 {
+		if p.Current == nil {
+			p.Current, after = p.Reasons[0], 0
+		}
+		if err := c.readFailedMessages(ctx, p, p.currentFilter(), after); err != nil {
+			return err
+		}
+	}
+	c.render(r, http.StatusOK, "failed", deadLettersTitle, p)
+	return nil
+}
+
+func (c *Console) loadFailedMessage(ctx context.Context, r *request) (m storedMessage, err error) {
+	seq, err := strconv.ParseInt(r.Form.Get("row"), 10, 64)
+	if err != nil {
+		return m, statusErrorf(http.StatusBadRequest, "The row is not a number.")
+	}
+	table, err := c.o.Failed(ctx)
+	if err != nil {
+		return m, err
+	}
+	only := failed.Filter{Seqs: []int64{seq}}
+	letters, err := table.List(ctx, only, 0, 1)
+	if err != nil || len(letters) == 0 {
+		return m, cmp.Or(err, broker.ErrNotFound)
+	}
+	d := letters[0]
+	m = storedMessage{DeadLetteredMessage: *d.AsBrokerMessage(), Place: "Dead letter of " + d.Topic + "/" + d.Group, Next: "retry"}
+	m.correct = func(ctx context.Context, body []byte) error {
+		defer c.failedCounts.expire()
+		d.Body = body
+		if err := table.Correct(ctx, d.Topic, d.Group, d.Message); err != nil {
+			return err
+		}
+		result := "Corrected 1 message, and scheduled its retry."
+		if n, err := table.Retry(ctx, only, nil); err != nil {
+			return fmt.Errorf("the correction is stored, but the retry failed: %w", err)
+		} else if n == 0 {
+			result = "Corrected 1 message, which another user then retried or deleted."
+		}
+		return r.redirect("failed", "topic", d.Topic, "group", d.Group, "done", c.notice(result))
+	}
+	return m, nil
+}

@@ -1,0 +1,88 @@
+package console_test
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/dedup"
+	_ "github.com/onceline/onceline/dedup/sqlite"
+	"github.com/onceline/onceline/internal/bubbletest"
+	"github.com/onceline/onceline/internal/console"
+	"github.com/onceline/onceline/internal/failed"
+)
+
+// newFailed returns the options of a console on an empty SQLite file, and a function that adds n
+// dead letters to a group of the topic orders.
+func newFailed(t *testing.T) (console.Options, func(group, prefix, reason string, n int)) {
+	db, err := dedup.Open(t.Context(), "sqlite://"+filepath.Join(t.TempDir(), "db"), dedup.OpenOptions{NoMaintenance: true})
+	check(t, err)
+	t.Cleanup(func() { db.Close() })
+	o := console.Options{Brokers: []console.Broker{}, AllowChanges: true,
+		Failed: func(ctx context.Context) (*failed.Table, error) { return failed.Open(ctx, db, false) }}
+	return o, func(group, prefix, reason string, n int) {
+		table, err := failed.Open(t.Context(), db, true)
+		check(t, err)
+		check(t, table.Transact(t.Context(), func(tx *sql.Tx) (err error) {
+			for i := 0; i < n && err == nil; i++ {
+				row := failed.NewRow("orders/"+group, broker.Message{ID: fmt.Sprint(prefix, i), Key: "k", Body: []byte("wrong")})
+				_, err = table.Add(t.Context(), tx, row, failed.Result{Err: errors.New(reason), Dead: true})
+			}
+			return err
+		}))
+	}
+}
+
+const billingPage = "/failed?topic=orders&group=billing"
+
+func TestDeadLettersInTheDatabaseAreRepaired(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		o, add := newFailed(t)
+		r, colleague := newRig(t, o), newRig(t, o)
+		r.get("/").want(200, "No problems were found.")
+		r.get("/dead-letters").want(200, "The database has no dead letters.")
+		add("billing", "m", "no customer c-100", 30)
+		add("billing", "unexplained", "", 2)
+		add("shipping", "m", "no customer c-200", 3)
+		time.Sleep(time.Minute)
+		r.get("/").want(200, "32 dead letters orders/billing in the database 3 dead letters orders/shipping")
+		r.get("/failed").want(200, "no customer * 33", "33 messages in 2 groups")
+
+		page := r.get(billingPage).want(200, "no customer * 30", "m24", "!m25", "!shipping")
+		r.get(page.find(`href="([^"]+)">Next page`)[0]).want(200, "m25", "!m24", "!Next page")
+		r.get(page.find(`href="([^"]+)"><span class="clamp">\(no reason`)[0]).chooseAll("delete").confirm("").want(200, "Deleted 2 messages.")
+
+		question := page.choose("delete", 0, 1).want(200, "Delete 2 messages in orders/billing?")
+		colleague.get(billingPage).choose("retry", 1).confirm("").want(200, "Scheduled a retry of 1 message.")
+		question.confirm("").want(409, "nothing was done")
+
+		message := r.get(billingPage + "&id=m5").find(`href="([^"]+)">Save or correct`)[0]
+		form := r.get(message).want(200, "Dead letter of orders/billing", "wrong")
+		form.correct(message, "body", "right").want(200, "Corrected 1 message")
+		form.correct(message, "body", "again").want(404)
+
+		question = page.chooseAll("retry").want(200, "28 in 1 group")
+		question.confirm("").want(200, "Scheduled a retry of 28 messages.", "There are no dead letters.")
+		question.confirm("").want(409)
+		r.get("/").want(200, "30 messages Waiting for a retry", "orders/shipping 3 0 0 orders/billing 0 1 29")
+		r.get(billingPage+"&job=elsewhere").want(200, "another replica")
+	})
+}
+
+func TestReadOnlyConsoleShowsTheDatabaseWithoutPasswords(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		o, add := newFailed(t)
+		o.AllowChanges = false
+		add("billing", "<script>", "postgres://app:SECRET@db is down", 1)
+		r := newRig(t, o)
+		page := r.get(billingPage).want(200, "app:***@db", "!SECRET", "!<script>", "!checkbox")
+		page.chooseAll("delete&confirmed=yes").want(403)
+		r.post("/failed-message?row=1", "save=yes").want(403)
+		r.get("/failed-message?row=1").want(200, "!SECRET", "!textarea")
+	})
+}

@@ -1,0 +1,92 @@
+package service
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"html"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/onceline/onceline"
+	"github.com/onceline/onceline/broker"
+)
+
+// visit sends a request from loopback, and checks the response's status and text.
+func (y *system) visit(admin http.Handler, method, path string, status int, text string) string {
+	y.Helper()
+	w, r := httptest.NewRecorder(), httptest.NewRequest(method, "http://localhost"+path, nil)
+	r.RemoteAddr = "127.0.0.1:5000"
+	r.Header.Set("Authorization", "Bearer "+y.config.ConsoleToken)
+	admin.ServeHTTP(w, r)
+	got := html.UnescapeString(w.Body.String()) + w.Header().Get("Location")
+	if w.Code != status || !strings.Contains(got, text) {
+		y.Fatalf("%s %s: status %d, want %d and %q: %s", method, path, w.Code, status, text, got)
+	}
+	return got
+}
+
+func TestConsoleRetriesDeadLettersThroughAnyReplica(t *testing.T) {
+	onEachStore(t, func(y *system) {
+		var repaired atomic.Bool
+		y.config.ConsoleToken = "the-token-of-this-test"
+		r := y.start(func(context.Context, *sql.Tx, event) error {
+			if repaired.Load() {
+				return nil
+			}
+			return broker.Poison(errors.New("no customer c-100"))
+		})
+		y.publish(r, "a-1", "a-2", "a-3")
+		y.awaitRows(3, deadRows)
+		repaired.Store(true)
+		equal(y.T, "statuses without the token", []int{status(r.Service, "/"), status(r.Service, "/readyz")}, 401, 200)
+
+		page := y.visit(r.Admin(), "GET", "/ops/failed", 200, "no customer *")
+		change := regexp.MustCompile(`id="selection".* action="\.(.*?)"`).FindStringSubmatch(page)[1] + "&confirmed=yes"
+		firstRow := regexp.MustCompile(`row=\d+`).FindString(page)
+		y.visit(r.Admin(), "GET", "/failed-message?"+firstRow, 200, "a-1")
+		y.visit(r.Admin(), "POST", change+"&action=retry&all=1", 403, "ConsoleChanges")
+
+		y.config.ConsoleChanges = true
+		y.visit(y.open().Admin(), "POST", change+"&action=delete&"+firstRow, 303, "./failed")
+		y.awaitRows(2, deadRows)
+		y.visit(y.open().Admin(), "POST", change+"&action=retry&all=1", 303, "./failed")
+		y.awaitRows(2, "effects")
+		equal(y.T, "effects", y.applied(""), "a-2", "a-3")
+	})
+}
+
+func TestConsoleWorksBeforeTheBrokerIsConnected(t *testing.T) {
+	inVirtualTime(t, func(y *system) {
+		var reachable atomic.Bool
+		y.config.Dial = func(ctx context.Context, url string) (broker.Conn, error) {
+			if !reachable.Load() {
+				return nil, errors.New("dial mem://app:SECRET@host: refused")
+			}
+			return broker.Open(ctx, url)
+		}
+		r := y.start(func(context.Context, *sql.Tx, event) error { return broker.Poison(errors.New("bad")) })
+		y.publish(r, "first")
+		admin := http.StripPrefix("/ops", r.Admin())
+		y.visit(admin, "GET", "/ops/console", 303, "console/")
+		y.visit(admin, "GET", "/ops/console/", 200, "not connected to the broker")
+		y.visit(admin, "GET", "/ops/console/outbox?topic=orders", 200, "first")
+		y.visit(admin, "GET", "/ops/health", 503, "app:***@host")
+		equal(y.T, "status for another host", []int{status(r.Service, "/")}, 403)
+
+		reachable.Store(true)
+		y.awaitRows(1, deadRows)
+		if page := y.visit(admin, "GET", "/ops/", 200, "billing"); strings.Contains(page, "refused") {
+			y.Errorf("the overview still shows the outage: %s", page)
+		}
+		y.visit(admin, "POST", "/ops/scan?from=orders.billing.dead", 404, "")
+
+		y.config.ConsoleToken = "short"
+		_, err := onceline.Open(y.Context(), y.config)
+		wantInvalid(y.T, err, "ConsoleToken")
+	})
+}
