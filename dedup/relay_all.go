@@ -176,7 +176,7 @@ func (s *Relays) Drain(ctx context.Context) (sent int, err error) {
 	if err := all.verify(ctx); err != nil {
 		return 0, err
 	}
-	topics, err := hub.Store().DueTopics(ctx, true)
+	topics, err := hub.Store().DueTopics(ctx)
 	for _, topic := range topics {
 		if r := s.relay(topic); r != nil && ctx.Err() == nil {
 			n, failed := r.drain(ctx)
@@ -241,7 +241,7 @@ type inspectedTopics struct {
 	inspector OutboxInspector
 }
 
-func (i inspectedTopics) DueTopics(ctx context.Context, _ bool) (topics []string, err error) {
+func (i inspectedTopics) DueTopics(ctx context.Context) (topics []string, err error) {
 	backlogs, err := i.inspector.OutboxBacklogs(ctx)
 	for topic, b := range backlogs {
 		if b.Waiting > 0 {

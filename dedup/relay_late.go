@@ -23,6 +23,9 @@ const (
 	longPatience    = time.Second
 	shortPatience   = 100 * time.Millisecond
 	failingPatience = 20 * time.Millisecond
+	// After silentTurns consecutive turns of a store without a response, a turn doesn't wait for its
+	// Publish while others need the connection. A silent topic then costs no more than a healthy one.
+	silentTurns = 3
 	// suspectFor is how long keys are published separately after a Publish got no response.
 	suspectFor = time.Minute
 	// maxCalls is the maximum number of Publish calls into which a wave is split.
@@ -113,10 +116,10 @@ func (t *turn) publishConcurrently() {
 	for rows := range slices.Chunk(t.wave, size) {
 		c := t.newCall(rows)
 		calls = append(calls, c)
-		go func() { t.r.publish(t.hard, c); returned <- c }()
+		go func() { t.r.publish(t.hard, c); t.r.hub.Unanswered.Store(0); returned <- c }()
 	}
 	began := calls[0].began
-	tick := time.NewTicker(failingPatience)
+	tick := time.NewTicker(min(t.patience(), failingPatience))
 	defer tick.Stop()
 	for len(calls) > 0 {
 		select {
@@ -125,6 +128,7 @@ func (t *turn) publishConcurrently() {
 			t.recordCall(c)
 		case <-tick.C:
 			if time.Since(began) >= t.patience() {
+				t.r.hub.Unanswered.Add(1)
 				t.leaveInFlight(calls, returned)
 				return
 			}
@@ -135,6 +139,8 @@ func (t *turn) publishConcurrently() {
 // patience returns how long the turn may wait for a Publish now.
 func (t *turn) patience() time.Duration {
 	switch waiting := t.r.hub.Waiting(); {
+	case waiting > 0 && t.r.hub.Unanswered.Load() >= silentTurns:
+		return time.Millisecond
 	case t.failing:
 		return failingPatience
 	case waiting > 0 || t.run.suspect():

@@ -179,17 +179,17 @@ func TestSilentKeysDelayNoOtherKey(t *testing.T) {
 	}
 }
 
-// The relays have five connections, and each silent topic holds one for a single turn.
+// The relays have five connections, and only the first silent topics wait for the broker with one.
 func TestManySilentTopicsDelayAnotherTopicOnlyBriefly(t *testing.T) {
 	b := runRelays(t, func() *timedBroker { return newTimedBroker(0) }, func(add func(string, ...broker.Message), _ *atomic.Int64) {
-		for i := range 50 {
+		for i := range 100 {
 			add(fmt.Sprint(i), broker.Message{Key: "silent"})
 		}
 		time.Sleep(30 * time.Millisecond)
 		add("orders", broker.Message{ID: "healthy"})
 		time.Sleep(2 * time.Second)
 	})
-	if delay, sent := b.delays["healthy"]; !sent || delay > 400*time.Millisecond {
+	if delay, sent := b.delays["healthy"]; !sent || delay > 75*time.Millisecond {
 		t.Errorf("sent: %v, after %v", sent, delay)
 	}
 }

@@ -123,7 +123,7 @@ type rowSource struct{ index, condition string }
 // untimed selects the rows without a due time, and timed selects the rows whose due time
 // has passed.
 func (t *outboxTurn) sources() (all, untimed, timed rowSource) {
-	due := "o.due <= " + t.clock()
+	due := "o.due BETWEEN 0 AND " + t.clock() // a row that is set aside has -1
 	return rowSource{"onceline_outbox_waiting", "(o.due IS NULL OR " + due + ")"}, rowSource{"onceline_outbox_due", "o.due IS NULL"}, rowSource{"onceline_outbox_due", due}
 }
 
@@ -344,7 +344,7 @@ func (t *outboxTurn) laneRowsSQL(lane, limit int) string {
 	first := func(s rowSource) string {
 		return fmt.Sprintf(`(SELECT o.seq, o.lane, o.hash, o.attempts, coalesce(%s - o.tried, 0) AS age, length(o.body) AS size %s
 			AND (o.hash = 0 OR NOT EXISTS (SELECT 1 FROM onceline_outbox b FORCE INDEX (onceline_outbox_blocks)
-				WHERE b.topic = o.topic AND b.blocks = o.hash AND b.seq < o.seq AND (%sb.state = 0 AND b.due > %[1]s)))
+				WHERE b.topic = o.topic AND b.blocks = o.hash AND b.seq < o.seq AND (%sb.state = 0 AND b.due NOT BETWEEN 0 AND %[1]s)))
 			ORDER BY o.seq LIMIT %[4]d)`, t.clock(), t.fromSQL(s, lane), stopped, limit)
 	}
 	all, untimed, timed := t.sources()

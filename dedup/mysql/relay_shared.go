@@ -36,11 +36,11 @@ func (x *sharedOutbox) PoolSize() int { return x.s.db.Stats().MaxOpenConnections
 
 // DueTopics runs one statement, outside a transaction. Each SELECT has a form for which the server
 // reads only the first index entry of each lane.
-func (x *sharedOutbox) DueTopics(ctx context.Context, waiting bool) (topics []string, err error) {
+func (x *sharedOutbox) DueTopics(ctx context.Context) (topics []string, err error) {
 	const lanes = "SELECT topic, state, lane, min(due) AS due FROM onceline_outbox {by due} "
-	query := "SELECT topic FROM (" + lanes + "GROUP BY topic, state, lane) l WHERE state = 0 AND (due <= {now} OR ?) UNION " +
+	query := "SELECT topic FROM (" + lanes + "GROUP BY topic, state, lane) l WHERE state = 0 AND due <= {now} UNION " +
 		"SELECT topic FROM (SELECT topic, state, lane, min(seq) FROM onceline_outbox {by due} WHERE due IS NULL GROUP BY topic, state, lane) l WHERE state = 0"
-	rows, err := x.s.db.QueryContext(ctx, x.s.bind(query, waiting))
+	rows, err := x.s.db.QueryContext(ctx, x.s.bind(query))
 	if err = sqltx.Each(rows, err, sqltx.CollectColumn(&topics)); number(err) == noSuchIndex {
 		x.s.dueIndex.Store(false)
 	}
@@ -59,9 +59,8 @@ func (s *Store) bind(query string, args ...any) string {
 	if s.dueIndex.Load() {
 		byDue = "FORCE INDEX (onceline_outbox_due)"
 	}
-	now := s.clock()
-	query = strings.NewReplacer("{outbox}", "onceline_outbox", "{now}", now, "{by due}", byDue, "{by key}", "FORCE INDEX (onceline_outbox_blocks)",
-		"{b.key}", "b.blocks", "{o.due}", "o.due", "{o.ready}", "(o.due IS NULL OR o.due <= "+now+")", "{no due}", "NULL").Replace(query)
+	query = strings.NewReplacer("{outbox}", "onceline_outbox", "{now}", s.clock(), "{by due}", byDue, "{by key}", "FORCE INDEX (onceline_outbox_blocks)",
+		"{b.key}", "b.blocks", "{o.due}", "o.due", "{o.undated}", "o.due IS NULL", "{aside}", "-1", "{no due}", "NULL").Replace(query)
 	return sqltx.Bind(query, args, func(arg any) string {
 		if text, ok := arg.(string); ok {
 			return quoted(text)

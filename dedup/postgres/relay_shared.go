@@ -65,17 +65,13 @@ func (x *sharedOutbox) PoolSize() int { return x.poolSize() }
 // lanes.
 const dueTopicsText = `WITH RECURSIVE t (topic) AS ((SELECT topic FROM {outbox} WHERE state = 0 ORDER BY topic LIMIT 1)
 		UNION ALL SELECT (SELECT n.topic FROM {outbox} n WHERE n.state = 0 AND n.topic > t.topic ORDER BY n.topic LIMIT 1) FROM t WHERE t.topic IS NOT NULL)
-	SELECT topic FROM t WHERE topic IS NOT NULL AND (? = 1 OR (SELECT true FROM generate_series(0, 63) g (lane) CROSS JOIN LATERAL (
-		SELECT FROM {outbox} o WHERE o.topic = t.topic AND o.lane = g.lane AND o.state = 0 AND {o.ready} ORDER BY {o.due} LIMIT 1) o LIMIT 1))`
+	SELECT topic FROM t WHERE topic IS NOT NULL AND (SELECT true FROM generate_series(0, 63) g (lane) CROSS JOIN LATERAL (
+		SELECT FROM {outbox} o WHERE o.topic = t.topic AND o.lane = g.lane AND o.state = 0 AND {o.due} <= {now} ORDER BY {o.due} LIMIT 1) o LIMIT 1)`
 
-func (x *sharedOutbox) DueTopics(ctx context.Context, waiting bool) (topics []string, err error) {
-	var all int64
-	if waiting {
-		all = 1
-	}
+func (x *sharedOutbox) DueTopics(ctx context.Context) (topics []string, err error) {
 	err = x.Transact(ctx, func(s sqltx.Session) error {
 		topics = nil
-		return s.Query(ctx, sqltx.CollectColumn(&topics), dueTopicsText, all)
+		return s.Query(ctx, sqltx.CollectColumn(&topics), dueTopicsText)
 	})
 	return topics, relayError(err)
 }
@@ -116,7 +112,7 @@ func (s outboxSession) bind(query string, args []any) (_ string, bound []any) {
 	// A restored row keeps a due time, because an outboxCursor requires that only an INSERT creates
 	// a row without one.
 	query = strings.NewReplacer("{by due}", "", "{by key}", "", "{b.key}", "b.hash", "{no due}", "1",
-		"{o.due}", "coalesce(o.due, o.attempts)", "{o.ready}", "coalesce(o.due, o.attempts) <= {now}").Replace(query)
+		"{o.due}", "coalesce(o.due, o.attempts)", "{o.undated}", "coalesce(o.due, o.attempts) < "+asideText, "{aside}", asideText).Replace(query)
 	if strings.Contains(query, "{now}") {
 		query = strings.ReplaceAll(query, "{now}", strings.Replace(outboxNowText, "@clock", parameter(s.c.clock()), 1))
 	}

@@ -39,30 +39,37 @@ const (
 		WHERE topic = @topic AND state = 0 AND lane = ANY ({all lanes}) AND seq > @horizon::bigint AND due IS NULL LIMIT 100) n
 		WHERE @horizon::bigint IS NOT NULL OR (SELECT count(*) FROM generate_series(1, 5000000)) > 0`
 
-	// inLaneText is the common part of the next three fragments. It selects the waiting rows
+	// inLaneText is the common part of the next fragments. It selects the waiting rows
 	// (alias o) of one lane (alias g). Each fragment orders them to match an index.
 	inLaneText = "FROM {outbox} o WHERE o.topic = @topic AND o.lane = g.lane AND o.state = 0"
 	// scanRowsText selects all due rows in the order of seq. It has to scan past
 	// the delayed rows.
-	scanRowsText = inLaneText + " AND (o.due IS NULL OR o.due <= {now}) {and} ORDER BY o.seq"
+	scanRowsText = inLaneText + " AND (o.due IS NULL OR o.due <= {now} AND o.due <> " + asideText + ") {and} ORDER BY o.seq"
 	// freshRowsText selects the rows that were never delayed or tried, starting at the seq
 	// g.floor (see [laneFloors]). Only the index of version 4 has this order, so the planner
 	// can't choose another.
 	freshRowsText = inLaneText + ` AND (coalesce(o.due, o.attempts), o.seq) >= (0, g.floor) AND coalesce(o.due, o.attempts) <= 0 {and}
 		ORDER BY coalesce(o.due, o.attempts), o.seq`
-	// resumedRowsText selects the other due rows: those that were delayed, retried or released.
+	// resumedRowsText selects the other due rows, and those that are set aside. The rows before the
+	// latter were released or restored, and the rows after them were delayed or retried.
 	resumedRowsText = inLaneText + " AND coalesce(o.due, o.attempts) BETWEEN 1 AND {now} ORDER BY coalesce(o.due, o.attempts)"
+	beforeAsideText = inLaneText + " AND coalesce(o.due, o.attempts) BETWEEN 1 AND least({now}, " + asideText + " - 1) ORDER BY coalesce(o.due, o.attempts)"
+	afterAsideText  = inLaneText + " AND coalesce(o.due, o.attempts) BETWEEN " + asideText + " + 1 AND {now} ORDER BY coalesce(o.due, o.attempts)"
+	// asideText is the due time of a row that is set aside. It is above any number of attempts. It
+	// can't be negative, because release 9cd24d7b would never read the row.
+	asideText = "2147483648"
 
 	// unblockedText is a condition that is true if no earlier row with the same key as row
-	// o is held, parked or not yet due. With @pass, held and parked rows don't count.
+	// o is held, parked, set aside or not yet due. With @pass, held and parked rows don't count.
 	unblockedText = `(o.hash = 0 OR NOT EXISTS (SELECT 1 FROM {outbox} b WHERE b.topic = o.topic AND b.hash = o.hash AND b.seq < o.seq
-		AND (b.state <> 0 OR b.due IS NOT NULL) AND (b.state <> 0 AND NOT @pass::boolean OR b.state = 0 AND b.due > {now})))`
+		AND (b.state <> 0 OR b.due IS NOT NULL) AND (b.state <> 0 AND NOT @pass::boolean OR b.state = 0 AND (b.due > {now} OR b.due = ` + asideText + `))))`
 
 	// lanesText selects the lanes that have due rows, and tries to lock up to @limit of them,
 	// in rotation from the lane @first. For each lane it returns the seq of the first row that
-	// was never delayed or tried (or 0), and whether it got the lock.
+	// was never delayed or tried (or 0), and whether it got the lock. @floors is in a subquery, so
+	// that it is parsed once and not for each lane.
 	lanesText = `WITH heads AS MATERIALIZED (SELECT g.lane, {first fresh} AS fresh, {has other} AS other
-		FROM (SELECT lane, (@floors::text::bigint[])[lane + 1] AS floor
+		FROM (SELECT lane, (SELECT @floors::text::bigint[])[lane + 1] AS floor
 			FROM (SELECT (@first::int + i) % {lanes} AS lane FROM generate_series(0, {lanes} - 1) i) r) g),
 	locked AS MATERIALIZED (SELECT lane FROM heads
 		WHERE CASE WHEN fresh IS NOT NULL OR other THEN pg_try_advisory_xact_lock(@lock::bigint::int, lane) END LIMIT @limit::bigint)
@@ -77,7 +84,7 @@ const (
 	//
 	// {candidates} is a subquery that runs for each lane, which has the alias g. It must select
 	// the lane's first @quota rows that may be sent.
-	readText = `WITH g AS MATERIALIZED (SELECT u.lane, (@floors::text::bigint[])[u.lane + 1] AS floor, l.upto, l.since FROM unnest(@lanes::text::int[]) u (lane)
+	readText = `WITH g AS MATERIALIZED (SELECT u.lane, (SELECT @floors::text::bigint[])[u.lane + 1] AS floor, l.upto, l.since FROM unnest(@lanes::text::int[]) u (lane)
 		LEFT JOIN LATERAL (SELECT upto, since FROM {lane} WHERE topic = @topic AND lane = u.lane AND upto > 0 LIMIT 1) l ON true),
 	batch AS MATERIALIZED (SELECT * FROM (SELECT f.*, sum(f.size) OVER (ORDER BY f.seq ROWS UNBOUNDED PRECEDING) - f.size AS before FROM (
 		SELECT g.lane, c.*, CASE WHEN g.upto >= c.seq THEN g.since END AS since FROM g CROSS JOIN LATERAL ({candidates}) c
@@ -98,7 +105,8 @@ const (
 	// doesn't order a lane's delayed, retried or released rows by seq, so they must be sorted. If
 	// there are too many to sort, the lane is scanned as if the index were missing. Here and in
 	// readText, OFFSET 0 keeps the planner from merging a subquery into the outer query.
-	indexedCandidatesText = `SELECT c.* FROM (SELECT ARRAY(SELECT o.ctid ` + resumedRowsText + ` LIMIT {sort limit}) AS tids OFFSET 0) r CROSS JOIN LATERAL (
+	indexedCandidatesText = `SELECT c.* FROM (SELECT ARRAY((SELECT o.ctid ` + beforeAsideText + `)
+		UNION ALL (SELECT o.ctid ` + afterAsideText + `) LIMIT {sort limit}) AS tids OFFSET 0) r CROSS JOIN LATERAL (
 		({fresh} LIMIT @quota::bigint)
 		UNION ALL (` + candidateText + `FROM {outbox} o WHERE o.ctid = ANY (r.tids) AND cardinality(r.tids) < {sort limit} AND ` + unblockedText + ` OFFSET 0)
 		UNION ALL ({scan} LIMIT @quota::bigint) OFFSET 0) c ORDER BY c.seq LIMIT @quota::bigint`
@@ -121,7 +129,8 @@ func newLaneTexts(text func(query string, names ...string) string, indexed bool)
 	firstFresh, hasOther := "NULL::bigint", "(SELECT true "+and(scanRowsText, "")+" LIMIT 1)"
 	candidates := candidateText + and(scanRowsText, "AND "+unblockedText) + " LIMIT @quota::bigint"
 	if indexed {
-		firstFresh, hasOther = "(SELECT o.seq "+and(freshRowsText, "")+" LIMIT 1)", "(SELECT true "+resumedRowsText+" LIMIT 1)"
+		firstFresh = "(SELECT o.seq " + and(freshRowsText, "") + " LIMIT 1)"
+		hasOther = "(SELECT o.due IS DISTINCT FROM " + asideText + " OR (SELECT true " + afterAsideText + " LIMIT 1) " + resumedRowsText + " LIMIT 1)"
 		candidates = strings.NewReplacer(
 			"{fresh}", candidateText+and(freshRowsText, "AND cardinality(r.tids) < {sort limit} AND "+unblockedText),
 			"{scan}", candidateText+and(scanRowsText, "AND cardinality(r.tids) = {sort limit} AND "+unblockedText),

@@ -94,10 +94,12 @@ const (
 	// lane (alias g).
 	inLaneText = "o.topic = @topic AND o.state = 0 AND o.lane = g.lane"
 	// lanesText selects the free lanes that have due rows. It jumps from one lane with rows to the
-	// next. It avoids EXISTS, which SQLite turns into a join that reads the whole lane.
+	// next. It avoids EXISTS, which SQLite turns into a join that reads the whole lane. A row
+	// that is set aside has the due time -1.
 	lanesText = `WITH RECURSIVE g (lane) AS (SELECT min(lane) FROM onceline_outbox WHERE topic = @topic AND state = 0
 		UNION ALL SELECT (SELECT min(n.lane) FROM onceline_outbox n WHERE n.topic = @topic AND n.state = 0 AND n.lane > g.lane) FROM g WHERE g.lane IS NOT NULL)
-	SELECT g.lane FROM g WHERE (SELECT coalesce(o.due, @now) FROM onceline_outbox o WHERE ` + inLaneText + ` ORDER BY o.due LIMIT 1) <= @now
+	SELECT g.lane FROM g WHERE coalesce((SELECT nullif(coalesce(o.due, 0), -1) FROM onceline_outbox o WHERE ` + inLaneText + ` ORDER BY o.due LIMIT 1),
+		(SELECT o.due FROM onceline_outbox o WHERE ` + inLaneText + ` AND o.due >= 0 ORDER BY o.due LIMIT 1)) <= @now
 	AND NOT EXISTS (SELECT 1 FROM onceline_outbox_lane l WHERE l.topic = @topic AND l.lane = g.lane AND l.until > @now AND (@owner = 0 OR l.turn >= 0))
 	ORDER BY (g.lane + @lanes - @first) % @lanes LIMIT @limit`
 	// leftoverText handles the lanes whose lease a crashed relay left behind. It saves the
@@ -106,9 +108,9 @@ const (
 		WHERE r.seq IN (SELECT o.seq FROM onceline_outbox_lane l CROSS JOIN onceline_outbox o ON o.topic = l.topic AND o.lane = l.lane AND o.seq <= l.upto AND o.state = 0 AND o.tried IS NULL
 			WHERE l.topic = @topic AND l.lane IN (SELECT value FROM json_each(@lanes)) AND l.upto > 0 AND ` + sqltx.Offered + `)`
 	// unblockedText is a condition that is true if no earlier row with the same key as row
-	// o is held, parked or not yet due. With @pass, held and parked rows don't count.
+	// o is held, parked, set aside or not yet due. With @pass, held and parked rows don't count.
 	unblockedText = `(o.hash = 0 OR NOT EXISTS (SELECT 1 FROM onceline_outbox b WHERE b.topic = o.topic AND b.hash = o.hash AND b.seq < o.seq
-		AND (b.state <> 0 OR b.due IS NOT NULL) AND (b.state <> 0 AND NOT @pass OR b.state = 0 AND b.due > @now)))`
+		AND (b.state <> 0 OR b.due IS NOT NULL) AND (b.state <> 0 AND NOT @pass OR b.state = 0 AND b.due NOT BETWEEN 0 AND @now)))`
 	// readText selects the next batch. It takes the first @share rows of each lane that may be
 	// sent, and returns the oldest of them.
 	//
@@ -116,14 +118,14 @@ const (
 	// many rows with a due time would have to be sorted, it scans the lane in the order of seq
 	// instead, past the delayed rows. The unary + keeps SQLite from choosing an index just for
 	// ORDER BY.
-	readText = `WITH g AS MATERIALIZED (SELECT g.lane, (SELECT 1 FROM onceline_outbox o WHERE ` + inLaneText + ` AND o.due <= @now ORDER BY o.due LIMIT 1 OFFSET @sort - 1) AS scan
+	readText = `WITH g AS MATERIALIZED (SELECT g.lane, (SELECT 1 FROM onceline_outbox o WHERE ` + inLaneText + ` AND o.due BETWEEN 0 AND @now ORDER BY o.due LIMIT 1 OFFSET @sort - 1) AS scan
 		FROM (SELECT value AS lane FROM json_each(@lanes)) g)
 	SELECT seq, lane, hash, id, key, meta, body, at, attempts, @now - coalesce(tried, @now) FROM (
 		SELECT seq, sum(size) OVER (ORDER BY seq) - size AS before FROM (
 			SELECT f.seq, length(f.body) AS size FROM g CROSS JOIN onceline_outbox f WHERE f.seq IN (
 				SELECT * FROM (SELECT o.seq FROM onceline_outbox o WHERE g.scan IS NULL AND ` + inLaneText + ` AND o.due IS NULL AND ` + unblockedText + ` ORDER BY o.seq LIMIT @share)
-				UNION ALL SELECT * FROM (SELECT o.seq FROM onceline_outbox o WHERE g.scan IS NULL AND ` + inLaneText + ` AND o.due <= @now AND ` + unblockedText + ` ORDER BY +o.seq LIMIT @share)
-				UNION ALL SELECT * FROM (SELECT o.seq FROM onceline_outbox o WHERE g.scan AND ` + inLaneText + ` AND coalesce(o.due, @now) <= @now AND ` + unblockedText + ` ORDER BY o.seq LIMIT @share)
+				UNION ALL SELECT * FROM (SELECT o.seq FROM onceline_outbox o WHERE g.scan IS NULL AND ` + inLaneText + ` AND o.due BETWEEN 0 AND @now AND ` + unblockedText + ` ORDER BY +o.seq LIMIT @share)
+				UNION ALL SELECT * FROM (SELECT o.seq FROM onceline_outbox o WHERE g.scan AND ` + inLaneText + ` AND coalesce(o.due, @now) BETWEEN 0 AND @now AND ` + unblockedText + ` ORDER BY o.seq LIMIT @share)
 				ORDER BY 1 LIMIT @share)
 			ORDER BY f.seq LIMIT @limit)) c CROSS JOIN onceline_outbox USING (seq)
 	WHERE before < @bytes ORDER BY seq`

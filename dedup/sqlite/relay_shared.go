@@ -3,7 +3,6 @@ package sqlite
 import (
 	"context"
 	"database/sql"
-	"math"
 	"strconv"
 	"strings"
 
@@ -42,12 +41,8 @@ const dueTopicsText = `WITH RECURSIVE t (topic) AS (SELECT min(topic) FROM oncel
 		SELECT 1 FROM g WHERE (SELECT coalesce(o.due, 0) FROM onceline_outbox o WHERE o.topic = t.topic AND o.state = 0 AND o.lane = g.lane ORDER BY o.due LIMIT 1) <= ?)`
 
 // DueTopics and RecentRows run outside a transaction, so they don't take the write lock.
-func (x *sharedOutbox) DueTopics(ctx context.Context, waiting bool) (topics []string, err error) {
-	until := x.s.o.Now().UnixMicro()
-	if waiting {
-		until = math.MaxInt64
-	}
-	rows, err := x.s.db.QueryContext(ctx, dueTopicsText, until)
+func (x *sharedOutbox) DueTopics(ctx context.Context) (topics []string, err error) {
+	rows, err := x.s.db.QueryContext(ctx, dueTopicsText, x.s.o.Now().UnixMicro())
 	err = sqltx.Each(rows, err, sqltx.CollectColumn(&topics))
 	return topics, wrapRelay(err)
 }
@@ -75,7 +70,7 @@ func (s outboxSession) bind(query string, args []any) (_ string, bound []any) {
 	})
 	now := strconv.FormatInt(s.s.o.Now().UnixMicro(), 10)
 	return strings.NewReplacer("{outbox}", "onceline_outbox", "{now}", now, "{by due}", "", "{by key}", "INDEXED BY onceline_outbox_stopped",
-		"{b.key}", "b.hash", "{o.due}", "o.due", "{o.ready}", "(o.due IS NULL OR o.due <= "+now+")", "{no due}", "NULL").Replace(query), bound
+		"{b.key}", "b.hash", "{o.due}", "o.due", "{o.undated}", "o.due IS NULL", "{aside}", "-1", "{no due}", "NULL").Replace(query), bound
 }
 
 func (s outboxSession) Query(ctx context.Context, row func(sqltx.Scanner) error, query string, args ...any) error {

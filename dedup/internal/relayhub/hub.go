@@ -5,6 +5,7 @@ package relayhub
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -12,9 +13,9 @@ import (
 type Store interface {
 	// PoolSize returns the maximum number of connections, or 0 if it is unknown or unlimited.
 	PoolSize() int
-	// DueTopics returns the topics that have a row to send now. With waiting, it also returns
-	// those whose rows are not due yet.
-	DueTopics(ctx context.Context, waiting bool) ([]string, error)
+	// DueTopics returns the topics that have a row to send now, or a row that is set aside, which
+	// one of their turns may have to restore.
+	DueTopics(ctx context.Context) ([]string, error)
 	// HighestSeq returns the highest seq in the outbox, or 0.
 	HighestSeq(ctx context.Context) (int64, error)
 	// RecentRows describes the first [RecentLimit] rows whose seq is above after.
@@ -50,6 +51,10 @@ type Late struct {
 
 // Hub is the shared state of one store's relays. It is safe for concurrent use.
 type Hub struct {
+	// Unanswered counts the turns that have stopped waiting for a Publish since any topic's Publish
+	// last returned.
+	Unanswered atomic.Int64
+
 	store Store
 	owner any
 

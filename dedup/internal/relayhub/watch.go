@@ -28,11 +28,8 @@ const (
 	CheckInterval = 25 * time.Millisecond
 	// lateRows is how far below the highest seq a check begins, so that it sees transactions that
 	// commit out of order. The next search finds a row that commits even later.
-	lateRows = 1000
-	// waitingInterval is how often a search also wakes the topics whose rows are not due. Their
-	// next turn restores the rows that were set aside behind a row that no longer blocks them.
-	waitingInterval = time.Minute
-	queryTimeout    = 30 * time.Second
+	lateRows     = 1000
+	queryTimeout = 30 * time.Second
 	// idleTurn is roughly how long a turn takes that finds nothing to send.
 	idleTurn = 5 * time.Millisecond
 )
@@ -45,10 +42,10 @@ type watcher struct {
 	changed chan struct{}         // signals a change of polls
 	polls   map[time.Duration]int // counts the subscribers by Poll; guarded by hub.mu
 
-	searchAt, waitingAt time.Time
-	highest             int64            // the highest seq that a check has seen, or -1 before the first search
-	sums                map[string]int64 // the result of the last check
-	sawRows             bool             // a check has returned rows since the last search
+	searchAt time.Time
+	highest  int64            // the highest seq that a check has seen, or -1 before the first search
+	sums     map[string]int64 // the result of the last check
+	sawRows  bool             // a check has returned rows since the last search
 }
 
 // Subscribe adds s until the returned function is called. The last subscriber to leave waits for
@@ -152,24 +149,20 @@ func (w *watcher) search(ctx context.Context, check bool) {
 		w.wakeAll(nil)
 		return
 	}
-	waiting := !began.Before(w.waitingAt)
 	query, done := queryContext(ctx)
 	defer done()
-	topics, err := w.hub.store.DueTopics(query, waiting)
+	topics, err := w.hub.store.DueTopics(query)
 	if err != nil {
 		if ctx.Err() == nil {
 			w.wakeAll(err) // the turns report the error, and back off
 		}
 		return
 	}
-	if waiting {
-		w.waitingAt = began.Add(waitingInterval)
-	}
 	w.hub.mu.Lock()
 	turns := time.Duration(len(w.hub.subscribers)) * idleTurn
 	w.hub.mu.Unlock()
 	if took := time.Since(began); took > max(turns, DefaultPoll/10) {
-		w.searchAt = began.Add(min(10*took, waitingInterval))
+		w.searchAt = began.Add(min(10*took, time.Minute))
 	}
 	w.wake(topics, false)
 	// If there are rows but the checks saw none, the table's sequence may have been restarted.

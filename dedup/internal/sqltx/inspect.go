@@ -32,7 +32,7 @@ func CollectBacklogs(backlogs map[string]dedup.OutboxBacklog) func(scan Scanner)
 // table is the outbox, key is its column for the ordering key, topic is an expression for
 // q.Topic, and now is an expression for the current time in microseconds.
 func ListQuery(q dedup.OutboxQuery, table, key, topic, now string) (string, error) {
-	delayed := "attempts = 0 AND coalesce(due, 0) > " + now + " AND due <> " + asideText
+	delayed := "attempts = 0 AND coalesce(due, 0) > " + now
 	condition, known := map[dedup.RowStatus]string{
 		"":               "",
 		dedup.RowWaiting: " AND state = 0 AND NOT (" + delayed + ")",
@@ -61,7 +61,7 @@ func CollectEntries(entries *[]dedup.OutboxEntry) func(scan Scanner) error {
 		var due *int64
 		err := scan(&e.Seq, &id, &key, &status, &e.Reason, &e.Attempts, &e.Size, &at, &due)
 		e.ID, e.Key, e.Status, e.Time = string(id), string(key), dedup.RowStatus(status), time.UnixMicro(at)
-		if due != nil && *due != Aside && *due > 1 { // on PostgreSQL, 1 marks a restored row
+		if due != nil && *due > maxReservedDue {
 			e.Due = time.UnixMicro(*due)
 		}
 		*entries = append(*entries, e)

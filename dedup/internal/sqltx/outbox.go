@@ -33,7 +33,8 @@ type Outbox struct {
 //	{by key}    a hint to use the index of the rows that can block their key
 //	{b.key}     the column of row b by which that index finds a key
 //	{o.due}     the expression for row o's due time in onceline_outbox_due
-//	{o.ready}   the condition that row o is due
+//	{o.undated} the condition that row o has no due time, or {no due}
+//	{aside}     the due time of a row that is set aside
 //	{no due}    the due time of a row that is no longer set aside
 type Session interface {
 	Query(ctx context.Context, row func(Scanner) error, query string, args ...any) error

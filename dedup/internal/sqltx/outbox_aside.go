@@ -2,6 +2,7 @@ package sqltx
 
 import (
 	"context"
+	"log/slog"
 	"strconv"
 	"sync"
 	"time"
@@ -10,19 +11,16 @@ import (
 )
 
 // A turn checks each row that it passes for an earlier row that blocks its key. If many rows wait
-// behind a held, parked or failing row, the store therefore sets them aside: it gives them the due
-// time [Aside], which removes them from the index range that turns read. They are restored when
-// the blocking row is sent, released or dropped.
+// behind a held, parked or failing row, the store therefore sets them aside: it gives them a reserved
+// due time, which is outside the index ranges that turns read. They are restored when the blocking
+// row is sent, released or dropped.
 //
-// Order doesn't depend on this. For relays of every release, a row that isn't due blocks the later
-// rows of its key. Rows can therefore be set aside and restored at any time, in any order.
+// A row that is set aside blocks the later rows of its key, so rows can be set aside and restored at
+// any time, in any order. The reserved time is in the past, so earlier releases treat the row like
+// any other that is due.
 
-// Aside is the due time of a row that is set aside, in microseconds. It is in the year 9999, so
-// that earlier releases can list the row.
-const (
-	Aside     = 253370764800000007
-	asideText = "253370764800000007"
-)
+// maxReservedDue is the highest value of the column due that a store reserves.
+const maxReservedDue = 1 << 31
 
 const (
 	// stubbornAttempts is the number of failed attempts from which a row counts as blocking. Setting
@@ -30,7 +28,7 @@ const (
 	stubbornAttempts = 5
 	// minAside is the least number of a lane's blocked rows that are worth setting aside.
 	minAside = 50
-	// asideAtOnce is the maximum number of rows that one transaction reads and changes, and
+	// asideAtOnce is the maximum number of rows that one transaction reads from an index range, and
 	// asideRounds is the maximum number of such transactions for a lane after one turn.
 	asideAtOnce = 1000
 	asideRounds = 20
@@ -86,15 +84,15 @@ func (x *Outbox) setAside(ctx context.Context, state *asideState, turn dedup.Out
 		var seqs []int64
 		err := x.Transact(ctx, func(s Session) error {
 			seqs = nil
-			err := s.Query(ctx, CollectColumn(&seqs), `SELECT m.seq FROM (SELECT o.seq, o.hash, o.attempts FROM {outbox} o {by due}
-				WHERE o.topic = ? AND o.state = 0 AND o.lane = ? AND {o.ready} LIMIT ?) m
-				WHERE m.hash <> 0 AND m.attempts = 0 AND `+blockerSQL(turn.Pass, " AND b.due > {now}")+" IS NOT NULL",
-				turn.Topic, int64(lane), int64(asideAtOnce), turn.Topic)
+			const rows = "SELECT * FROM (SELECT o.seq, o.hash, o.attempts FROM {outbox} o {by due} WHERE o.topic = ? AND o.state = 0 AND o.lane = ? AND "
+			err := s.Query(ctx, CollectColumn(&seqs), "SELECT m.seq FROM ("+rows+"{o.undated} LIMIT ?) u UNION ALL "+rows+"{o.due} > {aside} AND {o.due} <= {now} LIMIT ?) d) m "+
+				"WHERE m.hash <> 0 AND m.attempts = 0 AND "+blockerSQL(turn.Pass, " AND b.due > {now}")+" IS NOT NULL",
+				turn.Topic, int64(lane), int64(asideAtOnce), turn.Topic, int64(lane), int64(asideAtOnce), turn.Topic)
 			if more = len(seqs) >= minAside; err != nil || !more {
 				return err
 			}
 			rounds++
-			return s.Change(ctx, seqs, "due = "+asideText, "state = 0 AND attempts = 0")
+			return s.Change(ctx, seqs, "due = {aside}", "state = 0 AND attempts = 0")
 		})
 		if err == nil && more {
 			err = x.restoreIfUnblocked(ctx, turn, seqs)
@@ -149,17 +147,19 @@ func (x *Outbox) restoreIfDue(ctx context.Context, state *asideState, turn dedup
 }
 
 // Restore restores the rows of a topic that nothing blocks any more. A store calls it after an
-// operator has released or dropped rows. If it fails, a relay does the work later.
+// operator has released or dropped rows. That has succeeded, so a failure here is only logged.
 func (x *Outbox) Restore(ctx context.Context, topic string) {
-	_, _ = x.restore(ctx, topic, false, nil)
+	if _, err := x.restore(ctx, topic, false, nil); err != nil {
+		slog.Warn("dedup: the rows were released or dropped, but the later messages of their keys may wait until a relay restores them, within ten minutes", "topic", topic, "error", err)
+	}
 }
 
 // restore makes the rows due again that were set aside and that nothing blocks. It examines the keys
 // with the given hashes, or all keys if hashes is nil. It returns the number of keys restored.
 func (x *Outbox) restore(ctx context.Context, topic string, pass bool, hashes []int64) (int, error) {
-	rows, among := "SELECT b.hash, min(b.seq) AS seq FROM {outbox} b {by key} WHERE b.topic = ? AND {b.key} ? AND (b.state <> 0 OR b.due IS NOT NULL) AND b.due = "+asideText+" GROUP BY b.hash", In(hashes)
+	rows, among := "SELECT b.hash, min(b.seq) AS seq FROM {outbox} b {by key} WHERE b.topic = ? AND {b.key} ? AND (b.state <> 0 OR b.due IS NOT NULL) AND b.due = {aside} GROUP BY b.hash", In(hashes)
 	if hashes == nil {
-		rows = "SELECT o.hash, min(o.seq) AS seq FROM {outbox} o {by due} WHERE o.topic = ? AND o.state = 0 AND o.lane ? AND {o.due} = " + asideText + " GROUP BY o.hash"
+		rows = "SELECT o.hash, min(o.seq) AS seq FROM {outbox} o {by due} WHERE o.topic = ? AND o.state = 0 AND o.lane ? AND {o.due} = {aside} GROUP BY o.hash"
 		for lane := range int64(dedup.OutboxLanes) {
 			among = append(among, lane)
 		}
@@ -176,8 +176,8 @@ func (x *Outbox) restore(ctx context.Context, topic string, pass bool, hashes []
 			var seqs []int64
 			for len(free) > 0 && len(seqs) < asideAtOnce {
 				before := len(seqs)
-				err := s.Query(ctx, CollectColumn(&seqs), "SELECT b.seq FROM {outbox} b {by key} WHERE b.topic = ? AND {b.key} = ? AND b.seq > ? AND (b.state <> 0 OR b.due IS NOT NULL) AND b.due = "+
-					asideText+" ORDER BY b.seq LIMIT ?", topic, free[0], after, int64(asideAtOnce))
+				err := s.Query(ctx, CollectColumn(&seqs), "SELECT b.seq FROM {outbox} b {by key} WHERE b.topic = ? AND {b.key} = ? AND b.seq > ? AND (b.state <> 0 OR b.due IS NOT NULL) AND b.due = {aside} "+
+					"ORDER BY b.seq LIMIT ?", topic, free[0], after, int64(asideAtOnce))
 				if err != nil {
 					return err
 				}
@@ -190,7 +190,7 @@ func (x *Outbox) restore(ctx context.Context, topic string, pass bool, hashes []
 			if len(seqs) == 0 {
 				return nil
 			}
-			return s.Change(ctx, seqs, "due = {no due}", "due = "+asideText)
+			return s.Change(ctx, seqs, "due = {no due}", "due = {aside}")
 		})
 	}
 	return keys, err

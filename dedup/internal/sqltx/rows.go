@@ -45,8 +45,8 @@ func Due(r *dedup.OutboxRow) any {
 
 // Offered is a SQL condition on the outbox row o and its lane l. It is false if the row was
 // still delayed at l.since, the time at which a relay began to send from the lane. That relay
-// can't have sent such a row. A row may have been set aside since then.
-const Offered = "(o.due IS NULL OR o.attempts > 0 OR o.due <= l.since OR o.due = " + asideText + ")"
+// can't have sent such a row.
+const Offered = "(o.due IS NULL OR o.attempts > 0 OR o.due <= l.since)"
 
 // LaneTimeout returns how long a relay keeps its lanes locked or leased: bound,
 // which is the time limit for sending, plus a margin of 1 to 5 s.
@@ -94,7 +94,7 @@ const SortLimit = 1000
 // table, the topic, and the current time in microseconds.
 func BacklogQuery(table, topic, now string) string {
 	count := func(condition string) string { return "count(CASE WHEN " + condition + " THEN 1 END), " }
-	return "SELECT " + count("state = 0") + count("state = 0 AND attempts = 0 AND due > "+now+" AND due <> "+asideText) + count("state = 0 AND attempts > 0") +
+	return "SELECT " + count("state = 0") + count("state = 0 AND attempts = 0 AND due > "+now) + count("state = 0 AND attempts > 0") +
 		count("state = 1") + count("state = 2") + "coalesce(" + now + " - min(CASE WHEN state = 0 THEN added END), 0) FROM " + table + " WHERE topic = " + topic
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/dedup/internal/relayhub"
 )
 
 // pile adds n messages of the key "k", and returns their IDs.
@@ -74,8 +75,12 @@ func outboxSetAsideBehindRetry[T any](t *testing.T, s OutboxSetup[T]) {
 		want := pile(t, s.Driver, "m", 60)
 		r := dedup.NewRelay(s.Driver, "orders", to, o)
 		for range 6 {
-			for range 18 { // the attempt, and enough turns with only blocked rows for the lane to be examined
-				_, _ = r.Drain(t.Context())
+			_, _ = r.Drain(t.Context())
+			for range 17 { // enough turns with only blocked rows for the lane to be examined
+				turn := dedup.OutboxTurn{Topic: "orders", Lanes: 1, Rows: 100, Bytes: 1 << 20, Bound: time.Minute, Pass: pass}
+				if _, err := s.Driver.RelayOutbox(t.Context(), turn, leave); err != nil {
+					t.Fatal(err)
+				}
 			}
 			s.Forward(4 * time.Second)
 		}
@@ -119,6 +124,10 @@ func BlockedOutbox[T any](t *testing.T, s OutboxSetup[T], exec func(statement st
 	}
 
 	exec("DELETE FROM {outbox} WHERE state = 2")
+	if topics, err := relayhub.Of(s.Driver).Store().DueTopics(t.Context()); !slices.Contains(topics, "orders") {
+		t.Errorf("no relay is woken to restore the rows: %v", err)
+	}
+	add(t, s.Driver, "orders", "last/k") // must not overtake the rows that are set aside
 	s.Forward(time.Hour)
 	last := int64(0)
 	turn := dedup.OutboxTurn{Topic: "orders", Lanes: 1, Rows: 2000, Bytes: 1 << 20, Bound: time.Minute}
@@ -131,7 +140,7 @@ func BlockedOutbox[T any](t *testing.T, s OutboxSetup[T], exec func(statement st
 		}
 		return leave(rows)
 	})
-	if n != 1300 || err != nil {
-		t.Errorf("%d of 1,300 rows are restored: %v", n, err)
+	if n != 1301 || err != nil {
+		t.Errorf("%d of 1,301 rows can be sent: %v", n, err)
 	}
 }

@@ -65,7 +65,7 @@ func DelayedOutbox[T any](t *testing.T, store dedup.OutboxDriver[T], reads func(
 	}
 	search := func() int64 {
 		before := reads()
-		if topics, err := relayhub.Of(store).Store().DueTopics(t.Context(), false); err != nil || slices.Contains(topics, "orders") {
+		if topics, err := relayhub.Of(store).Store().DueTopics(t.Context()); err != nil || slices.Contains(topics, "orders") {
 			t.Fatalf("due topics %q: %v", topics, err)
 		}
 		return reads() - before

@@ -124,11 +124,9 @@ func outboxSharedCheck[T any](t *testing.T, s OutboxSetup[T]) {
 	if two := sums(); len(one) != 2 || one["orders"] != 0 || one["new"] == 0 || two["new"] == one["new"] {
 		t.Errorf("checksums %v, and after another row %v", one, two)
 	}
-	for waiting, want := range map[bool][]string{false: {"new", "old"}, true: {"new", "old", "orders"}} {
-		topics, err := store.DueTopics(t.Context(), waiting)
-		if slices.Sort(topics); err != nil || !slices.Equal(topics, want) {
-			t.Errorf("due topics %q, want %q: %v", topics, want, err)
-		}
+	topics, err := store.DueTopics(t.Context())
+	if slices.Sort(topics); err != nil || !slices.Equal(topics, []string{"new", "old"}) {
+		t.Errorf("due topics %q: %v", topics, err)
 	}
 }
 
