@@ -23,7 +23,7 @@
 //   - [Calls] and [Lease], for effects outside the database, such as a payment.
 //
 // The stores are in the packages postgres, mysql, sqlite and redis below this one. [Open] opens a
-// SQL store by URL and maintains it. Start with docs/guides/exactly-once-effects.md;
+// SQL store by URL and maintains it. Start with docs/guides/assembling-the-parts.md;
 // docs/reference/effects.md compares the guarantees.
 //
 // # For authors of stores

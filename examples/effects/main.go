@@ -1,6 +1,6 @@
-// Effects is the program of docs/guides/exactly-once-effects.md. It sends two orders through
-// an outbox, a broker and an inbox. One message is delivered twice, and each order is billed
-// once. The database must be new.
+// Effects is the program of docs/guides/assembling-the-parts.md. It sends two orders through an
+// outbox, a broker and an inbox that it assembles from packages broker and dedup. One message is
+// delivered twice, and each order is billed once. The database must be new.
 //
 //	effects sqlite://shop.db nats://127.0.0.1:4222
 package main
@@ -16,10 +16,19 @@ import (
 
 	_ "github.com/onceline/onceline/adapters/nats"
 	"github.com/onceline/onceline/broker"
+	brokerotel "github.com/onceline/onceline/broker/otel"
 	"github.com/onceline/onceline/dedup"
+	dedupotel "github.com/onceline/onceline/dedup/otel"
 	_ "github.com/onceline/onceline/dedup/postgres"
 	_ "github.com/onceline/onceline/dedup/sqlite"
 )
+
+// consumeOptions retry a message for 13.5 minutes before it is dead-lettered.
+var consumeOptions = broker.ConsumeOptions{
+	HandlerTimeout: 30 * time.Second,
+	MaxAttempts:    10,
+	Backoff:        broker.Backoff{Min: 2 * time.Second, Max: 5 * time.Minute, NoJitter: true},
+}
 
 func main() {
 	if len(os.Args) != 3 {
@@ -39,37 +48,58 @@ func run(ctx context.Context, databaseURL, brokerURL string) (invoices int) {
 	store, err := dedup.Open(ctx, databaseURL, dedup.OpenOptions{})
 	check(err)
 	defer store.Close()
-	_, err = store.SQL.ExecContext(ctx, "CREATE TABLE orders (id VARCHAR(64) PRIMARY KEY)")
+	handlerStore, err := dedup.Open(ctx, databaseURL, dedup.OpenOptions{MaxConns: 8, NoMaintenance: true})
 	check(err)
-	_, err = store.SQL.ExecContext(ctx, "CREATE TABLE invoices (order_id VARCHAR(64))")
-	check(err)
+	defer handlerStore.Close()
 
 	conn, err := broker.Open(ctx, brokerURL)
 	check(err)
 	defer conn.Close(context.Background())
 	billing := broker.Entity{Topic: "orders", Group: "billing", DeadLetter: "orders-dead", Ordered: true}
 	check(conn.Ensure(ctx, billing))
-	receiver, err := broker.Subscribe(ctx, conn, billing)
+
+	_, err = store.SQL.ExecContext(ctx, "CREATE TABLE orders (id VARCHAR(64) PRIMARY KEY)")
+	check(err)
+	_, err = store.SQL.ExecContext(ctx, "CREATE TABLE invoices (order_id VARCHAR(64))")
 	check(err)
 
 	ctx, stop := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer stop()
-	publisher, err := conn.OpenPublisher(ctx, "orders")
+	brokerMetrics, err := brokerotel.New("nats")
 	check(err)
-	relay := dedup.NewRelay(store, "orders", publisher, dedup.RelayOptions{})
-	outbox := dedup.NewOutbox(store, "orders", dedup.OutboxOptions{Wake: relay.Wake})
-	running.Go(func() { check(relay.Run(ctx)) })
+	conn = brokerMetrics.Conn(conn)
+	running.Go(func() { check(brokerMetrics.WatchBacklog(ctx, conn, billing, brokerotel.BacklogOptions{})) })
+	storeMetrics, err := dedupotel.New()
+	check(err)
+	defer storeMetrics.Close()
+	storeMetrics.Outboxes(store)
+	storeMetrics.Partitions("shop", store)
+
+	relays := dedup.NewRelays(store, conn, dedup.RelayOptions{ResendAfterWindow: true}, func(topic string, o *dedup.RelayOptions) bool {
+		o.Published = storeMetrics.Published(topic)
+		return true
+	})
+	storeMetrics.Relays(relays)
+	running.Go(func() { check(relays.Run(ctx)) })
+	outbox := dedup.NewOutbox(store, "orders", dedup.OutboxOptions{Wake: func() { relays.Wake("orders") }})
+
+	inbox := dedup.New(handlerStore, "orders/billing", dedup.Options{Took: storeMetrics.Took(dedupotel.Inbox, "orders/billing")})
+	storeMetrics.Inbox(inbox)
+	handler := brokerMetrics.GroupHandler(billing, dedup.Handler(inbox, bill))
+	receiver, err := broker.Subscribe(ctx, conn, billing, storeMetrics.Rebalances("orders/billing"))
+	check(err)
+	running.Go(func() { check(broker.Consume(ctx, receiver, handler, consumeOptions)) })
 
 	// Simulate a duplicate, which a relay sends if it crashes between publishing a message and
 	// deleting its row. Setting Message.Copy stops the broker from dropping it.
+	publisher, err := conn.OpenPublisher(ctx, "orders")
+	check(err)
 	_, err = publisher.Publish(ctx, broker.Message{ID: "order-1:placed:v1", Copy: "2", Key: "customer-7", Body: []byte("order-1")})
 	check(err)
 	check(placeOrder(ctx, outbox, "order-1", "customer-7"))
-	check(remind(ctx, store, "order-1"))
 	check(placeOrder(ctx, outbox, "order-2", "customer-7"))
-	running.Go(func() { check(bill(ctx, store, receiver)) })
 
 	// The messages of a key stay in order, so the second order is billed last.
 	for last := ""; last != "order-2"; time.Sleep(10 * time.Millisecond) {
@@ -92,20 +122,8 @@ func placeOrder(ctx context.Context, outbox *dedup.Outbox[*sql.Tx], order, custo
 	})
 }
 
-// bill writes one invoice for each order, until ctx ends.
-func bill(ctx context.Context, store *dedup.DB, receiver broker.Receiver) error {
-	inbox := dedup.New(store, "orders/billing", dedup.Options{})
-	handler := dedup.Handler(inbox, func(ctx context.Context, tx *sql.Tx, d *broker.Delivery) error {
-		_, err := tx.ExecContext(ctx, "INSERT INTO invoices (order_id) VALUES ($1)", string(d.Body))
-		return err
-	})
-	return broker.Consume(ctx, receiver, handler, broker.ConsumeOptions{MaxAttempts: 10})
-}
-
-// remind stores a message that the relay of the topic "reminders" publishes in three days.
-func remind(ctx context.Context, store *dedup.DB, order string) error {
-	reminders := dedup.NewOutbox(store, "reminders", dedup.OutboxOptions{})
-	return reminders.InTx(ctx, func(tx *sql.Tx) error {
-		return reminders.AddTx(ctx, tx, broker.Message{ID: order + ":reminder", NotBefore: time.Now().Add(72 * time.Hour)})
-	})
+// bill writes the invoice of an order. The inbox commits tx once for each message ID.
+func bill(ctx context.Context, tx *sql.Tx, d *broker.Delivery) error {
+	_, err := tx.ExecContext(ctx, "INSERT INTO invoices (order_id) VALUES ($1)", string(d.Body))
+	return err
 }

@@ -1,4 +1,4 @@
-// Orders is a small service that bills each order exactly once:
+// Orders is a small service that bills each order exactly once, with package onceline:
 //
 //	HTTP → outbox → relay → broker → inbox
 //
@@ -10,6 +10,7 @@
 //	curl -d '{"id": "order-17", "customer": "c4", "cents": 4200}' localhost:8080/orders
 //	curl localhost:8080/customers/c4
 //	curl localhost:8080/metrics
+//	curl localhost:8080/admin/health
 //
 // By default it keeps a SQLite database and an embedded NATS server in ./orders-data.
 // Use -database for PostgreSQL and -broker for any other broker. Only the URLs change.
@@ -42,7 +43,6 @@ import (
 
 type config struct {
 	dir, database, broker string
-	backlogInterval       time.Duration
 	limit                 int64
 }
 
@@ -52,7 +52,7 @@ func main() {
 	flag.StringVar(&c.dir, "data", "orders-data", "`directory` for SQLite and the embedded broker")
 	flag.StringVar(&c.database, "database", "", "PostgreSQL or SQLite `URL` (default: SQLite in -data)")
 	flag.StringVar(&c.broker, "broker", "", "broker `URL`, see 'onceline help urls' (default: embedded NATS)")
-	flag.DurationVar(&c.backlogInterval, "backlog-interval", 30*time.Second, "`time` between two queries for the backlog metrics")
+	flag.Duration("backlog-interval", 30*time.Second, "deprecated and ignored: the backlog is queried every 30 s")
 	flag.Int64Var(&c.limit, "limit", 0, "dead-letter orders above this many `cents` (default: no limit)")
 	flag.Parse()
 
@@ -81,7 +81,7 @@ func runWithDefaults(ctx context.Context, c config, listener net.Listener) error
 		if err != nil {
 			return err
 		}
-		defer closeSoon(embedded)
+		defer embedded.Close(context.Background())
 		c.broker = embedded.URL()
 	}
 	return run(ctx, c, listener)

@@ -9,8 +9,8 @@ import (
 	"log/slog"
 	"net/http"
 
+	"github.com/onceline/onceline"
 	"github.com/onceline/onceline/broker"
-	"github.com/onceline/onceline/dedup"
 )
 
 // The statements work on both SQLite and PostgreSQL.
@@ -26,13 +26,9 @@ type order struct {
 
 var errOtherOrder = errors.New("a different order has this id")
 
-// place commits an order together with its message. Placing it again changes nothing.
-func place(ctx context.Context, outbox *dedup.Outbox[*sql.Tx], o order) error {
-	body, err := json.Marshal(o)
-	if err != nil {
-		return err
-	}
-	return outbox.InTx(ctx, func(tx *sql.Tx) error {
+// place commits an order together with its event. Placing it again changes nothing.
+func place(ctx context.Context, s *onceline.Service, orders *onceline.Topic[order], o order) error {
+	return s.InTx(ctx, func(tx *sql.Tx) error {
 		result, err := tx.ExecContext(ctx, `INSERT INTO orders VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`, o.ID, o.Customer, o.Cents)
 		if err != nil {
 			return err
@@ -40,7 +36,7 @@ func place(ctx context.Context, outbox *dedup.Outbox[*sql.Tx], o order) error {
 		if inserted, err := result.RowsAffected(); err != nil || inserted == 0 {
 			return errors.Join(err, sameAsStored(ctx, tx, o))
 		}
-		return outbox.AddTx(ctx, tx, broker.Message{ID: "placed:" + o.ID, Key: o.Customer, Body: body})
+		return orders.Publish(ctx, tx, onceline.Event[order]{ID: "placed:" + o.ID, Key: o.Customer, Value: o})
 	})
 }
 
@@ -54,12 +50,9 @@ func sameAsStored(ctx context.Context, tx *sql.Tx, o order) error {
 }
 
 // bill charges the customer for the delivered order. It need not be idempotent, because the
-// inbox commits tx only once per message.
-func (c config) bill(ctx context.Context, tx *sql.Tx, d *broker.Delivery) error {
-	var o order
-	if err := json.Unmarshal(d.Body, &o); err != nil {
-		return broker.Poison(err) // a retry cannot help, so dead-letter it now
-	}
+// inbox commits tx only once per event.
+func (c config) bill(ctx context.Context, tx *sql.Tx, e onceline.Event[order]) error {
+	o := e.Value
 	if c.limit > 0 && o.Cents > c.limit {
 		return broker.Poison(fmt.Errorf("%d cents is above the limit of %d", o.Cents, c.limit))
 	}
@@ -68,7 +61,7 @@ func (c config) bill(ctx context.Context, tx *sql.Tx, d *broker.Delivery) error 
 	return err
 }
 
-func routes(db *sql.DB, outbox *dedup.Outbox[*sql.Tx], receiver broker.Receiver, metrics http.Handler) http.Handler {
+func routes(s *onceline.Service, orders *onceline.Topic[order], metrics http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /orders", func(w http.ResponseWriter, r *http.Request) {
 		var o order
@@ -77,18 +70,16 @@ func routes(db *sql.DB, outbox *dedup.Outbox[*sql.Tx], receiver broker.Receiver,
 			http.Error(w, `want {"id": "...", "customer": "...", "cents": 1 or more}`, http.StatusBadRequest)
 			return
 		}
-		respond(w, o, place(r.Context(), outbox, o))
+		respond(w, o, place(r.Context(), s, orders, o))
 	})
 	mux.HandleFunc("GET /customers/{name}", func(w http.ResponseWriter, r *http.Request) {
 		var billed int64
-		err := db.QueryRowContext(r.Context(), `SELECT coalesce(max(billed), 0) FROM accounts WHERE customer = $1`, r.PathValue("name")).Scan(&billed)
+		err := s.DB().QueryRowContext(r.Context(), `SELECT coalesce(max(billed), 0) FROM accounts WHERE customer = $1`, r.PathValue("name")).Scan(&billed)
 		respond(w, map[string]int64{"billed": billed}, err)
 	})
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
-		if err := broker.HealthOf(receiver).Err; err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-		}
-	})
+	// In production, serve these three on an internal port.
+	mux.Handle("/admin/", s.Admin())
+	mux.Handle("GET /readyz", s.Admin())
 	mux.Handle("GET /metrics", metrics)
 	return mux
 }

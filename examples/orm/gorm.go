@@ -5,11 +5,10 @@ import (
 	"database/sql"
 	"fmt"
 
-	"gorm.io/driver/postgres"
 	"gorm.io/gorm"
 
-	"github.com/onceline/onceline/broker"
-	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline"
+	_ "github.com/onceline/onceline/dedup/postgres" // registers the store for GORM's pool
 )
 
 // Order is a row of orders.
@@ -18,9 +17,15 @@ type Order struct{ ID string }
 // Invoice is a row of invoices.
 type Invoice struct{ OrderID string }
 
-// OpenGORM makes GORM share the store's connection pool.
-func OpenGORM(store *dedup.DB, config *gorm.Config) (*gorm.DB, error) {
-	return gorm.Open(postgres.New(postgres.Config{Conn: store.SQL}), config)
+// OpenWithGORM opens a service on GORM's connection pool.
+func OpenWithGORM(ctx context.Context, db *gorm.DB, brokerURL string) (*onceline.Service, error) {
+	pool, err := db.DB()
+	if err != nil {
+		return nil, err
+	}
+	pool.SetMaxOpenConns(20)
+	pool.SetMaxIdleConns(20)
+	return onceline.Open(ctx, onceline.Config{DB: pool, Broker: brokerURL})
 }
 
 // withTx returns a GORM session whose statements run in tx.
@@ -30,10 +35,10 @@ func withTx(ctx context.Context, db *gorm.DB, tx *sql.Tx) *gorm.DB {
 	return session
 }
 
-// BillWithGORM returns a handler that writes one invoice for each order.
-func BillWithGORM(db *gorm.DB, inbox *dedup.Inbox[*sql.Tx]) broker.Handler {
-	return dedup.Handler(inbox, func(ctx context.Context, tx *sql.Tx, d *broker.Delivery) error {
-		return withTx(ctx, db, tx).Create(&Invoice{OrderID: string(d.Body)}).Error
+// BillWithGORM adds a handler that writes one invoice for each order.
+func BillWithGORM(db *gorm.DB, orders *onceline.Topic[Order]) {
+	orders.Handle("billing", func(ctx context.Context, tx *sql.Tx, e onceline.Event[Order]) error {
+		return withTx(ctx, db, tx).Create(&Invoice{OrderID: e.Value.ID}).Error
 	})
 }
 
@@ -51,9 +56,8 @@ func sqlTx(db *gorm.DB) (*sql.Tx, error) {
 	return tx, nil
 }
 
-// PlaceWithGORM commits an order and its message in a transaction that GORM begins.
-func PlaceWithGORM(ctx context.Context, db *gorm.DB, outbox *dedup.Outbox[*sql.Tx], id string) error {
-	defer outbox.Notify() // after the commit
+// PlaceWithGORM commits an order and its event in a transaction that GORM begins.
+func PlaceWithGORM(ctx context.Context, db *gorm.DB, orders *onceline.Topic[Order], id string) error {
 	return db.WithContext(ctx).Transaction(func(db *gorm.DB) error {
 		tx, err := sqlTx(db)
 		if err != nil {
@@ -62,6 +66,6 @@ func PlaceWithGORM(ctx context.Context, db *gorm.DB, outbox *dedup.Outbox[*sql.T
 		if err := db.Create(&Order{ID: id}).Error; err != nil {
 			return err
 		}
-		return outbox.AddTx(ctx, tx, broker.Message{ID: "placed:" + id, Body: []byte(id)})
+		return orders.Publish(ctx, tx, onceline.Event[Order]{ID: "placed:" + id, Value: Order{ID: id}})
 	})
 }

@@ -1,4 +1,4 @@
-package main
+package demo
 
 import (
 	"fmt"
@@ -11,11 +11,11 @@ import (
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 )
 
-// newMetrics returns a meter provider, and a handler that serves its metrics to Prometheus.
+// NewMetrics returns a meter provider, and a handler that serves its metrics to Prometheus.
 //
 // This file keeps Prometheus out of the toolkit's dependencies. In your own service, replace
-// it with OpenTelemetry's exporter, as in examples/metrics. The metric names are the same.
-func newMetrics() (*sdkmetric.MeterProvider, http.Handler) {
+// it with OpenTelemetry's exporter, as in examples/shop. The metric names are the same.
+func NewMetrics() (*sdkmetric.MeterProvider, http.Handler) {
 	reader := sdkmetric.NewManualReader()
 	return sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader)), http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var all metricdata.ResourceMetrics
@@ -32,7 +32,7 @@ func newMetrics() (*sdkmetric.MeterProvider, http.Handler) {
 	})
 }
 
-// writeMetric writes the kinds of metric that package broker/otel records.
+// writeMetric writes a gauge, a counter or a histogram of seconds.
 func writeMetric(w io.Writer, m metricdata.Metrics) {
 	name := strings.ReplaceAll(m.Name, ".", "_")
 	if m.Unit == "s" {
@@ -54,8 +54,11 @@ func writeMetric(w io.Writer, m metricdata.Metrics) {
 			sample("", p.Value, p.Attributes)
 		}
 	case metricdata.Sum[int64]:
+		if data.IsMonotonic && !strings.HasSuffix(name, "_total") {
+			name += "_total"
+		}
 		for _, p := range data.DataPoints {
-			sample("_total", p.Value, p.Attributes)
+			sample("", p.Value, p.Attributes)
 		}
 	case metricdata.Histogram[float64]:
 		for _, p := range data.DataPoints {

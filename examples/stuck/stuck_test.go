@@ -97,7 +97,7 @@ func (r *guideReader) follow(step guideStep) {
 }
 
 var (
-	serviceCommand = regexp.MustCompile(`^go run ./examples/orders -broker "\$ONCELINE_URL" -backlog-interval 1s(?: -limit (\d+))?$`)
+	serviceCommand = regexp.MustCompile(`^go run ./examples/stuck -broker "\$ONCELINE_URL" -backlog-interval 1s(?: -limit (\d+))?$`)
 	curlCommand    = regexp.MustCompile(`^curl (?:-d '(.*)' )?localhost:8080(\S+)$`)
 )
 

@@ -1,0 +1,148 @@
+package onceline_test
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/onceline/onceline"
+	_ "github.com/onceline/onceline/adapters/memory"
+	"github.com/onceline/onceline/broker"
+	_ "github.com/onceline/onceline/dedup/sqlite"
+)
+
+type Order struct {
+	Customer string
+	Cents    int
+}
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+// temporaryURLs returns the URLs of a new SQLite database and a new in-memory broker.
+func temporaryURLs() (databaseURL, brokerURL string, remove func()) {
+	dir, err := os.MkdirTemp("", "shop")
+	check(err)
+	return "sqlite://" + filepath.Join(dir, "shop.db"), "mem://" + filepath.Base(dir), func() { os.RemoveAll(dir) }
+}
+
+// A service publishes an event in a transaction, and its handler's transaction commits once.
+func Example() {
+	databaseURL, brokerURL, remove := temporaryURLs()
+	defer remove()
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	bill := func(ctx context.Context, tx *sql.Tx, o Order) error {
+		stop()                                   // a real service runs until it gets a signal
+		fmt.Println("bill", o.Customer, o.Cents) // a real handler writes through tx
+		return nil
+	}
+	order := Order{Customer: "c4", Cents: 4200}
+
+	s, err := onceline.Open(ctx, onceline.Config{Database: databaseURL, Broker: brokerURL})
+	check(err)
+	defer s.Close()
+
+	orders := onceline.NewTopic[Order](s, "shop.orders")
+	orders.Handle("billing", func(ctx context.Context, tx *sql.Tx, e onceline.Event[Order]) error {
+		return bill(ctx, tx, e.Value) // commits once for each ID; an error retries it
+	})
+
+	check(s.InTx(ctx, func(tx *sql.Tx) error { // the event commits with your other writes
+		return orders.Publish(ctx, tx, onceline.Event[Order]{ID: "order-17", Value: order})
+	}))
+	check(s.Run(ctx)) // until ctx ends
+	// Output: bill c4 4200
+}
+
+// HandleExternal is for an effect outside the database. Every attempt gets the same idempotency key.
+func ExampleTopic_HandleExternal() {
+	databaseURL, brokerURL, remove := temporaryURLs()
+	defer remove()
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	s, err := onceline.Open(ctx, onceline.Config{Database: databaseURL, Broker: brokerURL})
+	check(err)
+	defer s.Close()
+
+	orders := onceline.NewTopic[Order](s, "shop.orders")
+	orders.HandleExternal("charge", func(ctx context.Context, idempotencyKey string, e onceline.Event[Order]) error {
+		fmt.Println("attempt", e.Attempt, "with key", idempotencyKey)
+		if e.Attempt == 1 {
+			return errors.New("the provider did not respond")
+		}
+		stop()
+		return nil
+	}, onceline.Backoff(broker.Backoff{Min: time.Millisecond})) // short, so that the example ends quickly
+
+	check(s.InTx(ctx, func(tx *sql.Tx) error {
+		return orders.Publish(ctx, tx, onceline.Event[Order]{ID: "order-17"})
+	}))
+	check(s.Run(ctx))
+	// Output:
+	// attempt 1 with key aceed8a725ee584ea7f16260189abbce
+	// attempt 2 with key aceed8a725ee584ea7f16260189abbce
+}
+
+// TestHandler calls a handler through its inbox without Run. The second copy is skipped.
+func ExampleTopic_TestHandler() {
+	databaseURL, brokerURL, remove := temporaryURLs()
+	defer remove()
+	ctx := context.Background()
+	s, err := onceline.Open(ctx, onceline.Config{Database: databaseURL, Broker: brokerURL})
+	check(err)
+	defer s.Close()
+	orders := onceline.NewTopic[Order](s, "shop.orders")
+	orders.Handle("billing", func(ctx context.Context, tx *sql.Tx, e onceline.Event[Order]) error {
+		fmt.Println("bill", e.Value.Cents)
+		return nil
+	})
+
+	handle := orders.TestHandler("billing")
+	d := &broker.Delivery{Message: broker.Message{ID: "order-17", Body: []byte(`{"Cents": 4200}`)}}
+	check(handle(ctx, d))
+	check(handle(ctx, d))
+	// Output: bill 4200
+}
+
+// A dead letter stays in the database, where it can be listed, corrected and retried.
+func ExampleDeadLetters() {
+	databaseURL, brokerURL, remove := temporaryURLs()
+	defer remove()
+	ctx := context.Background()
+	s, err := onceline.Open(ctx, onceline.Config{Database: databaseURL, Broker: brokerURL})
+	check(err)
+	defer s.Close()
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	orders := onceline.NewTopic[Order](s, "shop.orders")
+	orders.Handle("billing", func(context.Context, *sql.Tx, onceline.Event[Order]) error {
+		stop()
+		return broker.Poison(errors.New("the order has no amount"))
+	})
+	check(s.InTx(ctx, func(tx *sql.Tx) error {
+		return orders.Publish(ctx, tx, onceline.Event[Order]{ID: "order-17"})
+	}))
+	check(s.Run(running))
+
+	for d, err := range s.DeadLetters().List(ctx, onceline.Filter{Group: "billing"}) {
+		check(err)
+		fmt.Println(d.ID, d.Error)
+		d.Body = []byte(`{"Customer": "c4", "Cents": 4200}`)
+		check(s.DeadLetters().Correct(ctx, d))
+	}
+	n, err := s.DeadLetters().Retry(ctx, onceline.Filter{Group: "billing", ID: "order-17"})
+	check(err)
+	fmt.Println(n, "scheduled for a retry")
+	// Output:
+	// order-17 the order has no amount
+	// 1 scheduled for a retry
+}
