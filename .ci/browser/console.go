@@ -82,7 +82,7 @@ func (t *consoleTab) watchBacklog(conn broker.Conn) {
 }
 
 func (t *consoleTab) repairDeadLetters() {
-	t.click(`a.button[href$="orders.dead"]`)
+	t.click(`#problems a[href$="orders.dead"]`)
 	t.see("Scan to see the messages")
 	t.click("#scan button")
 	t.see("customer * has no billing address 13")
@@ -180,11 +180,13 @@ func (t *consoleTab) repairStoredDeadLetters() {
 	t.see("8,999 in 1 group")
 	t.inspect("failed-confirm")
 	t.click("[name=confirmed]")
-	t.until("document.querySelector('progress, .note')")
+	t.until("document.querySelector('progress, .note.good')")
 	t.step(func() error { return t.shot(t.ctx, "failed-progress-desktop") })
 	t.see("Scheduled a retry of 8,999 messages.")
 	t.click(`.bar nav a`)
 	t.see("9,000 messages Waiting for a retry")
+	t.click(`.bar a[href^="./dead-letters"]`)
+	t.see("Dead letters nats://")
 	t.click("#failed h2 a")
 	t.see("1,000 messages in 50 groups")
 	t.inspect("failed-hostile")

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
@@ -49,7 +48,6 @@ func TestDeadLettersInTheDatabaseAreRepaired(t *testing.T) {
 		add("billing", "m", "no customer c-100", 30)
 		add("billing", "unexplained", "", 2)
 		add("shipping", "m", "no customer c-200", 3)
-		time.Sleep(time.Minute)
 		r.get("/").want(200, "32 dead letters orders/billing in the database 3 dead letters orders/shipping")
 		r.get("/failed").want(200, "no customer * 33", "33 messages in 2 groups")
 

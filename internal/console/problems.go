@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// countEvery is how often an open overview counts rows in the database, which reads whole tables.
+	// countEvery is the longest time for which a count of rows in the database is reused.
 	countEvery = 30 * time.Second
 	// maxProblems limits the problems of each kind, so that the first screen shows every kind.
 	maxProblems = 4
@@ -47,8 +47,9 @@ func (c *Console) countRows() {
 	}
 }
 
+// startCount repeats a slow count less often, because it reads a whole table.
 func startCount[T any](c *Console, counts *cache[T], count func(context.Context) (T, error)) {
-	counts.refresh(c, countEvery, func() (T, error) {
+	counts.refresh(c, min(50*counts.get().Took, countEvery), func() (T, error) {
 		ctx, cancel := context.WithTimeout(c.ctx, callTimeout)
 		defer cancel()
 		return count(ctx)

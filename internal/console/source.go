@@ -19,6 +19,7 @@ type reading[T any] struct {
 	Value T
 	Err   error
 	At    time.Time
+	Took  time.Duration
 }
 
 // cache keeps the latest result of a query, and runs at most one such query at a time.
@@ -53,13 +54,14 @@ func (c *cache[T]) refresh(console *Console, maxAge time.Duration, query func() 
 	c.running, c.expired = done, false
 	console.inBackground(func() {
 		defer close(done)
+		began := time.Now()
 		value, err := query()
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if err == nil {
 			c.latest.Value = value
 		}
-		c.latest.Err, c.latest.At, c.running = err, time.Now(), nil
+		c.latest.Err, c.latest.At, c.latest.Took, c.running = err, time.Now(), time.Since(began), nil
 	})
 }
 
