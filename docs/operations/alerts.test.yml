@@ -446,11 +446,28 @@ tests:
       - eval_time: 15m
         alertname: OncelineDeadLettersWaiting
         exp_alerts:
-          - exp_labels: {job: shop, messaging_destination_name: orders.dead, severity: ticket}
+          - exp_labels: {job: shop, messaging_destination_name: orders.dead, onceline_group: dead-letters, severity: ticket}
             exp_annotations:
-              summary: "2 messages wait in the dead-letter topic orders.dead"
+              summary: "2 dead letters wait in group dead-letters of orders.dead"
               runbook: docs/operations/README.md#oncelinedeadletterswaiting
       - {eval_time: 25m, alertname: OncelineDeadLettersWaiting, exp_alerts: []}
+  # The events of billing fail. Those of mail are only postponed.
+  - interval: 1m
+    input_series:
+      - {series: 'onceline_retry_messages{job="shop", instance="a", messaging_destination_name="orders", onceline_group="billing", onceline_state="retrying"}', values: '0x5 3x45 0x10'}
+      - {series: 'onceline_dedup_decisions_total{job="shop", instance="a", onceline_consumer="orders/billing", onceline_guard="inbox", onceline_decision="retry"}', values: '0x5 9x56'}
+      - {series: 'onceline_retry_messages{job="shop", instance="a", messaging_destination_name="orders", onceline_group="mail", onceline_state="retrying"}', values: '0x5 3x45 0x10'}
+      - {series: 'onceline_dedup_decisions_total{job="shop", instance="a", onceline_consumer="orders/mail", onceline_guard="inbox", onceline_decision="retry"}', values: '0x62'}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: OncelineRetriesWaiting, exp_alerts: []}
+      - eval_time: 45m
+        alertname: OncelineRetriesWaiting
+        exp_alerts:
+          - exp_labels: {job: shop, messaging_destination_name: orders, onceline_group: billing, onceline_consumer: orders/billing, severity: ticket}
+            exp_annotations:
+              summary: "3 events of orders/billing wait for a retry"
+              runbook: docs/operations/README.md#oncelineretrieswaiting
+      - {eval_time: 60m, alertname: OncelineRetriesWaiting, exp_alerts: []}
   # One failed query does not delay the alert.
   - interval: 1m
     input_series:

@@ -205,11 +205,24 @@ groups:
   - name: onceline-backlog
     rules:
       - alert: OncelineDeadLettersWaiting
-        expr: max by (job, messaging_destination_name) (last_over_time(onceline_dead_letter_messages[3m])) > 0
+        expr: max by (job, messaging_destination_name, onceline_group) (last_over_time(onceline_dead_letter_messages[3m])) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value }} messages wait in the dead-letter topic {{ $labels.messaging_destination_name }}"
+          summary: "{{ $value }} dead letters wait in group {{ $labels.onceline_group }} of {{ $labels.messaging_destination_name }}"
           runbook: docs/operations/README.md#oncelinedeadletterswaiting
+      - alert: OncelineRetriesWaiting
+        # The range of three hours exceeds the longest default delay between two attempts.
+        expr: |
+          label_join(
+            max by (job, messaging_destination_name, onceline_group) (last_over_time(onceline_retry_messages{onceline_state="retrying"}[3m])) > 0,
+            "onceline_consumer", "/", "messaging_destination_name", "onceline_group")
+          and ignoring (messaging_destination_name, onceline_group)
+          sum by (job, onceline_consumer) (increase(onceline_dedup_decisions_total{onceline_decision="retry"}[3h])) > 0
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $value }} events of {{ $labels.onceline_consumer }} wait for a retry"
+          runbook: docs/operations/README.md#oncelineretrieswaiting
       - alert: OncelineBacklogOld
         expr: max by (job, messaging_destination_name, onceline_group) (last_over_time(onceline_backlog_oldest_age_seconds[3m])) > 900
         for: 5m

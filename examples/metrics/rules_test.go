@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"database/sql"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -21,7 +22,12 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/rulefmt"
 	"github.com/prometheus/prometheus/promql/parser"
+	"go.opentelemetry.io/otel"
+	otelprometheus "go.opentelemetry.io/otel/exporters/prometheus"
+	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
 
+	"github.com/onceline/onceline"
+	"github.com/onceline/onceline/adapters/memory"
 	"github.com/onceline/onceline/dedup"
 )
 
@@ -69,7 +75,7 @@ func everything(t *testing.T) exported {
 	families := gatherWhenPresent(t, s.registry, "onceline_settled_messages_total", "onceline_backlog_messages",
 		"onceline_dead_letter_messages", "onceline_publish_age_seconds", "messaging_client_sent_messages_total")
 	all := exported{}
-	for _, f := range families {
+	for _, f := range append(families, serviceMetrics(t)...) {
 		for _, m := range f.Metric {
 			if f.GetType() == dto.MetricType_HISTOGRAM {
 				all.add(f.GetName()+"_bucket", m.Label, "le")
@@ -87,6 +93,31 @@ func everything(t *testing.T) exported {
 		t.Fatalf("exported: %v", slices.Sorted(maps.Keys(all)))
 	}
 	return all
+}
+
+// serviceMetrics returns the metrics of a running onceline.Service.
+func serviceMetrics(t *testing.T) []*dto.MetricFamily {
+	t.Helper()
+	registry := prometheus.NewRegistry()
+	exporter, err := otelprometheus.New(otelprometheus.WithRegisterer(registry))
+	if err != nil {
+		t.Fatal(err)
+	}
+	otel.SetMeterProvider(sdkmetric.NewMeterProvider(sdkmetric.WithReader(exporter)))
+	defer memory.Named("rules").Close()
+	s, err := onceline.Open(t.Context(), onceline.Config{Database: "sqlite://" + filepath.Join(t.TempDir(), "shop.db"), Broker: "mem://rules"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	onceline.NewTopic[int](s, topic).Handle("billing", func(context.Context, *sql.Tx, onceline.Event[int]) error { return nil })
+	ended := make(chan error, 1)
+	go func() { ended <- s.Run(t.Context()) }()
+	defer func() {
+		if err := errors.Join(s.Close(), <-ended); err != nil {
+			t.Error(err)
+		}
+	}()
+	return gatherWhenPresent(t, registry, "onceline_retry_messages")
 }
 
 // gatherWhenPresent polls the registry until it has the named metrics, and returns all metrics.

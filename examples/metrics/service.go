@@ -22,7 +22,7 @@ import (
 
 const topic = "orders"
 
-var billing = broker.Entity{Topic: topic, Group: "billing", DeadLetter: "orders.dead", Window: time.Minute, Lease: 30 * time.Second, MaxDeliveries: 10}
+var billing = broker.Entity{Topic: topic, Group: "billing", DeadLetter: "orders.dead", Window: time.Minute, Lease: 30 * time.Second, MaxDeliveries: 20}
 
 // service is a shop and its billing, in one process.
 type service struct {
@@ -95,7 +95,7 @@ func open(ctx context.Context, db string) (s *service, err error) {
 	if s.rcv, err = broker.Subscribe(ctx, s.conn, billing, t.Rebalances(topic)); err != nil {
 		return s, err
 	}
-	s.relay = dedup.NewRelay(s.store, topic, pub, dedup.RelayOptions{Published: t.Published(topic)})
+	s.relay = dedup.NewRelay(s.store, topic, pub, dedup.RelayOptions{ResendAfterWindow: true, Published: t.Published(topic)})
 	s.watch(t.Relay(s.relay))
 	// The service publishes to a second topic directly, without an outbox. Its publisher records
 	// the age of each message at each attempt.
@@ -131,7 +131,11 @@ func (s *service) work(ctx context.Context, every time.Duration) error {
 		func(ctx context.Context) error { return s.take(ctx, every) },
 		func(ctx context.Context) error {
 			handler := dedup.Handler(s.inbox, book, dedup.Serves(billing, dedup.Horizon{Replay: 24 * time.Hour}))
-			return broker.Consume(ctx, s.rcv, s.brokerTelemetry.GroupHandler(billing, handler), broker.ConsumeOptions{})
+			return broker.Consume(ctx, s.rcv, s.brokerTelemetry.GroupHandler(billing, handler), broker.ConsumeOptions{
+				HandlerTimeout: 30 * time.Second,
+				MaxAttempts:    10,
+				Backoff:        broker.Backoff{Min: 2 * time.Second, Max: 5 * time.Minute, NoJitter: true},
+			})
 		},
 		func(ctx context.Context) error {
 			return s.brokerTelemetry.WatchBacklog(ctx, s.conn, billing, brokerotel.BacklogOptions{})
