@@ -156,7 +156,8 @@ func TestPostgres(t *testing.T) {
 	testRestart(t, config{dir: t.TempDir(), database: server.URL()})
 }
 
-// The service runs on every broker with only the URL changed.
+// The service runs on every broker with only the URL changed. It takes over the entities of a
+// program that used package broker, and bills the message that waits in them.
 func TestEveryBroker(t *testing.T) {
 	for _, name := range []string{"sqs", "pubsub", "servicebus", "rabbitmq", "nats", "kafka", "memory"} {
 		t.Run(name, func(t *testing.T) {
@@ -173,9 +174,24 @@ func TestEveryBroker(t *testing.T) {
 				t.Cleanup(func() { stack.Close(context.Background()) })
 				url = testnet.WithKey(stack.URL(name))
 			}
+			conn, err := broker.Open(ctx, url)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conn.Close(ctx)
+			if err := conn.Ensure(ctx, broker.Entity{Topic: "shop.orders", Group: "billing", DeadLetter: "shop.orders.dead"}); err != nil {
+				t.Fatal(err)
+			}
+			publisher, err := conn.OpenPublisher(ctx, "shop.orders")
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := publisher.Publish(ctx, broker.Message{ID: "placed:a", Key: "c4", Body: []byte(`{"id": "a", "customer": "c4", "cents": 100}`)}); err != nil {
+				t.Fatal(err)
+			}
 			s := start(t, config{dir: t.TempDir(), broker: url})
-			s.place("a", 100, http.StatusOK)
-			s.awaitBilled(100)
+			s.place("b", 20, http.StatusOK)
+			s.awaitBilled(120)
 		})
 	}
 }

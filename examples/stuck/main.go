@@ -1,6 +1,6 @@
 // Stuck is the service that docs/guides/when-something-is-stuck.md breaks and repairs. It is
 // assembled from packages broker and dedup, so its dead letters are in the broker. For a service
-// to copy, see examples/orders.
+// to copy, see examples/shop.
 package main
 
 import (
