@@ -148,6 +148,9 @@ type Instance struct {
 	// Purge removes all messages of an entity with the broker's own command. It returns
 	// ErrUnsupported if the broker has none.
 	Purge func(ctx context.Context, e broker.Entity) error
+	// CreateWithHistory creates a topic that keeps settled messages. Set it if Ensure can't create
+	// such a topic, so that the suite can still check that a replay skips no message.
+	CreateWithHistory func(ctx context.Context, topic string) error
 	// Advance moves the broker's clock. If it is nil, probes wait in real time.
 	Advance func(d time.Duration)
 	// Now reads the broker's clock. Default time.Now.

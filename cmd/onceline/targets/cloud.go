@@ -218,6 +218,9 @@ func (r *cloudRun) start(ctx context.Context, product string) (*conformance.Inst
 		URL:  r.raw, Versions: versions, Model: model, Entity: r.assignEntity, Close: r.sweep,
 	}
 	i.FullSubscription = fullSubscriptionHook(product, i)
+	if product == "pubsub" {
+		i.CreateWithHistory = pubsubHistoryHook(i)
+	}
 	if product == "nats" {
 		i = natsInstance(i)
 	}

@@ -393,3 +393,12 @@ func TestBillStatesTheCostWithoutSecrets(t *testing.T) {
 		}
 	}
 }
+
+func TestCloudRunReplaysAPubSubTopicWithLongRetention(t *testing.T) {
+	t.Parallel()
+	m := modelClouds["pubsub"](t)
+	r := asClient(t, cloudTask{URL: m.url, Claims: []string{"inspect.replay"}}, m.env)
+	if found := fmt.Sprintf("%+v", r.Target.Findings); r.Exit != 0 || !strings.Contains(found, "a replay that would skip") || len(m.left(t)) > 0 {
+		t.Errorf("exit %d, with %v left: %s", r.Exit, m.left(t), found)
+	}
+}

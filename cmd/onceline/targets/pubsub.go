@@ -2,11 +2,16 @@ package targets
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"strings"
 	"time"
+
+	pubsubsdk "cloud.google.com/go/pubsub/v2"
+	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/onceline/onceline/adapters/pubsub"
 	"github.com/onceline/onceline/broker"
@@ -53,6 +58,23 @@ func PubSubOrdered() conformance.Target {
 func openPubSub(exactlyOnce bool) opener {
 	return func(ctx context.Context, _ string, e localstack.Clocked) (broker.Conn, error) {
 		return pubsub.Dial(ctx, localstack.Project, pubsub.Endpoint(e.Address()), pubsub.ExactlyOnce(exactlyOnce), pubsub.Clock(e))
+	}
+}
+
+// pubsubHistoryHook creates topics with a retention above seven days. A replay would lose messages
+// there if a snapshot's expiry depended on the retention, contrary to PS-F-701.
+func pubsubHistoryHook(i *conformance.Instance) func(context.Context, string) error {
+	return func(ctx context.Context, topic string) error {
+		c, err := i.Open(ctx)
+		if err != nil {
+			return err
+		}
+		cl, err := sdkClient[*pubsubsdk.Client](c)
+		if err == nil {
+			_, err = cl.TopicAdminClient.CreateTopic(ctx, &pubsubpb.Topic{
+				Name: "projects/" + cl.Project() + "/topics/" + topic, MessageRetentionDuration: durationpb.New(10 * 24 * time.Hour)})
+		}
+		return errors.Join(err, c.Close(ctx))
 	}
 }
 

@@ -1,8 +1,10 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/onceline/onceline/broker"
@@ -39,7 +41,7 @@ func probeReplay(ctx context.Context, b *bench.Bench) error {
 	// A dry run shows at once, without the waits below, whether the broker can replay at all.
 	_, err = broker.Replay(ctx, g.conn, g.entity, broker.ReplayOptions{Since: b.Now().Add(-time.Minute), DryRun: true})
 	if errors.Is(err, broker.ErrUnsupported) {
-		return err
+		return probeReplayWithHistory(ctx, b, err)
 	}
 	before, after := b.Message(), b.Message()
 	since, err := g.publishAround(ctx, before, after)
@@ -66,6 +68,41 @@ func probeReplay(ctx context.Context, b *bench.Bench) error {
 	}
 	b.Answer(boundary.InspectReplay, boundary.Exact, "%q was delivered again, and the earlier %q was not; a replay before the group had received anything skipped no message", after.ID, before.ID)
 	return nil
+}
+
+// probeReplayWithHistory checks that a replay skips no message in a topic that the target creates
+// with a history. If so, it returns unsupported, which is the answer for the topics of Ensure.
+func probeReplayWithHistory(ctx context.Context, b *bench.Bench, unsupported error) error {
+	if b.Instance.CreateWithHistory == nil {
+		return unsupported
+	}
+	e := bench.Group(b, "billing")
+	e.Topic = bench.EntityOf(b.Instance, b.Name+"history").Topic
+	if err := b.Instance.CreateWithHistory(ctx, e.Topic); err != nil {
+		return err
+	}
+	g, err := newGroup(ctx, b, e)
+	if err != nil {
+		return err
+	}
+	before, after := b.Message(), b.Message()
+	since, err := g.publishAround(ctx, before, after)
+	if err != nil {
+		return err
+	}
+	if _, err = broker.Replay(ctx, g.conn, g.entity, broker.ReplayOptions{Since: since}); errors.Is(err, broker.ErrConflict) {
+		return fmt.Errorf("%w; in a topic with a history, a replay that would skip %q was refused", unsupported, before.ID)
+	} else if err != nil {
+		return err
+	}
+	if err := g.Wait(ctx, time.Minute); err != nil { // a seek on Pub/Sub can take this long to apply
+		return err
+	}
+	copies, err := g.drain(ctx, before, after)
+	if err == nil && copies[before.ID] == 0 {
+		return anomalyf(boundary.Lost, "in a topic with a history, the replay skipped %q, which the group had not received", before.ID)
+	}
+	return cmp.Or(err, unsupported)
 }
 
 // publishAround publishes two messages, and returns a time between them.
