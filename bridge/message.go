@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/internal/origin"
+	"github.com/onceline/onceline/internal/redrive"
 )
 
 // RouteHeader carries Delivery.Route, the NATS subject or RabbitMQ routing key that a
@@ -20,10 +22,9 @@ const (
 	// movedHeader marks a dead-lettered message that a bridge has moved. Its value is
 	// INDEX:STAMP. INDEX is the position in PathHeader of the first place that the message left
 	// after its last dead-lettering. STAMP is the result of stamp for the destination.
-	movedHeader = "bridge-dead-letter"
+	movedHeader = redrive.MovedHeader
 
 	deadLetterPrefix = broker.ReservedPrefix + "dead-letter-"
-	resubmitPrefix   = "resubmit-"
 )
 
 // IsDeadLetter reports whether m has the headers of a dead-lettered message. A message
@@ -36,14 +37,24 @@ func isMovedHeader(h broker.Header) bool { return h.Key == movedHeader }
 
 // ResubmitCopy returns the Message.Copy with which to publish the dead-lettered m again,
 // so that its topic doesn't drop it as a duplicate. The result is the same for every
-// attempt, and different after each further dead-lettering.
+// attempt, and different after each further dead-lettering or change of m's content.
 func ResubmitCopy(m *broker.Message) string {
-	sum := sha256.Sum256([]byte(m.Headers.Get(deadLetterPrefix+"source") + "\x00" + m.Copy))
-	return resubmitPrefix + hex.EncodeToString(sum[:8])
+	return hashedCopy(m.Copy, fmt.Sprintf("%q %q %x", m.Key, m.Headers, sha256.Sum256(m.Body)))
 }
 
-// Resubmission returns the message to publish in order to redrive m. It has the Copy of
-// [ResubmitCopy] and no dead-letter headers.
+// movedCopy returns the Copy of a dead-lettered message that a bridge moves without redriving it.
+// Bridges of all releases must agree on it.
+func movedCopy(m *broker.Message) string {
+	return hashedCopy(m.Headers.Get(deadLetterPrefix+"source"), m.Copy)
+}
+
+func hashedCopy(parts ...string) string {
+	sum := sha256.Sum256([]byte(strings.Join(parts, "\x00")))
+	return redrive.CopyPrefix + hex.EncodeToString(sum[:8])
+}
+
+// Resubmission returns the message to publish in order to redrive m to all groups of a topic. It
+// has the Copy of [ResubmitCopy] and no dead-letter headers.
 func Resubmission(m *broker.DeadLetteredMessage) broker.Message {
 	out := m.Message
 	out.Copy = ResubmitCopy(&m.Message)
@@ -99,7 +110,7 @@ func (o *Options) identify(d *broker.Delivery) (id, copied string) {
 	}
 	if IsDeadLetter(&d.Message) {
 		if _, moved := movedSince(&d.Message, o.From); !moved {
-			copied = ResubmitCopy(&d.Message)
+			copied = movedCopy(&d.Message)
 		}
 	}
 	return id, copied

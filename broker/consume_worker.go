@@ -194,6 +194,9 @@ func (w *worker) beginCallLocked(t *task) context.Context {
 
 // callHandler calls the handler with the timeout, and turns a panic into an error.
 func (c *consumer) callHandler(ctx context.Context, d *Delivery) error {
+	if d.isForOtherGroup() {
+		return nil
+	}
 	timeout := c.opts.HandlerTimeout
 	if timeout == 0 {
 		return usableError(callRecovering(ctx, c.handler, d))

@@ -47,6 +47,13 @@ type DeadLetteredMessage struct {
 	SourceTopic string    // the topic of that subscription
 	Attempts    int       // deliveries before the message was dead-lettered
 	FailedAt    time.Time // when the message was dead-lettered
+
+	// SourceRoute is the subject or routing key that the message had when it failed, on NATS and
+	// RabbitMQ queues.
+	SourceRoute string
+	// Position is the message's place in the dead-letter topic, on Kafka, NATS and RabbitMQ
+	// streams. It can change when other messages are removed.
+	Position Position
 }
 
 // DeadLetterScan holds the arguments of [ScanDeadLetters].
@@ -110,8 +117,11 @@ func BacklogOf(ctx context.Context, c Conn, e Entity) (Backlog, error) {
 // The scan visits the messages that e held when it began, and ends even if more arrive. A
 // message that is not removed stays available however often it is scanned, also after a
 // crash. On some brokers, a scan hides the visited messages from other scans and consumers
-// until it ends. On a RabbitMQ quorum queue it republishes them, so a crash can leave
-// duplicates. Memory use is bounded, except on the memory broker.
+// until it ends. Memory use is bounded, except on the memory broker.
+//
+// On Kafka and RabbitMQ, a scan may have to republish the messages that stay, so a crash can
+// leave duplicates. To keep their order, it then republishes all of them, even after Visit has
+// failed or ctx has ended.
 //
 // The errors include:
 //   - ErrUnsupported if the scan could remove or expire a message, for example because e has
@@ -164,4 +174,13 @@ func inspectorOf(c Conn) (Inspector, error) {
 		return nil, Errorf(ErrUnsupported, nil, "inspect: connection type %T does not provide broker.Inspector", c)
 	}
 	return i, nil
+}
+
+// isForOtherGroup reports whether d is a redriven copy of a message that failed in another group.
+func (d *Delivery) isForOtherGroup() bool {
+	if d.Copy == "" {
+		return false
+	}
+	var other receiveloop.ForOtherGroup
+	return receiveloop.Provides(d, &other) && bool(other)
 }

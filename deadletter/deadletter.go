@@ -12,13 +12,13 @@ package deadletter
 import (
 	"context"
 	"errors"
-	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/onceline/onceline/bridge"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/redrive"
 )
 
 // Filter selects the messages that meet all of its conditions. The zero Filter selects
@@ -60,7 +60,7 @@ func List(ctx context.Context, c broker.Conn, from broker.Entity, f Filter, visi
 		}
 		return nil
 	}})
-	if errors.Is(err, errStop) {
+	if isOnly(err, errStop) {
 		return nil
 	}
 	return err
@@ -71,16 +71,23 @@ type Options struct {
 	Filter Filter
 	// Limit, if positive, ends the scan once Filter has selected this many messages.
 	Limit int64
-	// DryRun reports what would happen, and publishes and removes nothing. It scans as [List]
-	// does, so it doesn't check that the broker allows the removal.
+	// DryRun reports what would happen, and publishes and removes nothing. It makes the same
+	// checks as a real run, except for write permissions and the topic's size limits.
 	DryRun bool
-	// AnySource makes Redrive also move messages that failed in another topic.
+	// AnySource makes Redrive also move messages that failed in another topic. All groups of
+	// the topic get those messages.
 	AnySource bool
+	// AllGroups makes Redrive publish each message to all groups of the topic, without checking
+	// that any of them gets it. Use it if the group that failed was renamed.
+	AllGroups bool
 	// Report, if not nil, is called for each selected message. err is nil if the message is
 	// redriven or deleted, and otherwise the reason why it stays.
 	Report func(m *broker.DeadLetteredMessage, err error)
 	// Progress, if not nil, is called with the totals after each batch.
 	Progress func(Result)
+	// Shared, if not nil, is called before Redrive publishes a message to a topic that other groups
+	// may read. If addressed is true, [broker.Consume] skips the message in those groups.
+	Shared func(m *broker.DeadLetteredMessage, addressed bool)
 }
 
 // Result counts the messages of a [Redrive] or a [Delete]. If the call returns an error,
@@ -89,7 +96,7 @@ type Result struct {
 	Scanned     int64 // all visited messages, selected or not
 	Done        int64 // redriven or deleted
 	OtherSource int64 // selected, but left because they failed in another topic
-	Refused     int64 // selected, but left because the topic did not accept them
+	Refused     int64 // selected, but left because the broker refused them or their group may not get them
 }
 
 // ErrOtherSource is passed to Options.Report for a message that failed in another topic.
@@ -98,75 +105,22 @@ var ErrOtherSource = errors.New("the message failed in another topic")
 // Delete removes the dead-lettered messages that match o.Filter. It reads them from the entity
 // given as from. The zero Filter removes all.
 func Delete(ctx context.Context, c broker.Conn, from broker.Entity, o Options) (Result, error) {
-	return removeSelected(ctx, c, from, o, func([]*broker.DeadLetteredMessage, []error) error { return nil })
+	return removeSelected(ctx, c, from, o, nil)
 }
 
-// Redrive publishes dead-lettered messages to topic again. It reads the entity given as from,
-// and takes the messages that match o.Filter. It removes each message after the broker has
-// confirmed its publish.
-//
-// A message keeps its ID and gets a new Copy, so the topic delivers it even inside its dedup
-// window. Every group of the topic gets it. An inbox skips it in the groups that had
-// succeeded.
-//
-// A message whose SourceTopic is known and differs from topic stays, unless o.AnySource is
-// set. The names are compared as text, so an ARN differs from the topic's plain name. A message
-// that topic refuses stays too. Neither is an error; [Result] counts them.
-func Redrive(ctx context.Context, c broker.Conn, from broker.Entity, topic string, o Options) (_ Result, err error) {
-	if from.Group != "" && from.Topic == topic {
-		return Result{}, broker.Errorf(broker.ErrInvalid, nil, "redrive to %s: this is the dead-letter topic itself", topic)
-	}
-	to, err := c.OpenPublisher(ctx, topic)
-	if err != nil {
-		return Result{}, err
-	}
-	defer func() { err = errors.Join(err, to.Close(ctx)) }()
-	return removeSelected(ctx, c, from, o, func(selected []*broker.DeadLetteredMessage, stays []error) error {
-		var msgs []broker.Message
-		var indexes []int
-		for i, m := range selected {
-			if m.SourceTopic != "" && m.SourceTopic != topic && !o.AnySource {
-				stays[i] = fmt.Errorf("%w: %s", ErrOtherSource, m.SourceTopic)
-			} else if !o.DryRun {
-				msgs, indexes = append(msgs, bridge.Resubmission(m)), append(indexes, i)
-			}
-		}
-		return publish(ctx, to, msgs, func(i int, err error) { stays[indexes[i]] = err })
-	})
-}
-
-// publish sends msgs and calls failed for each one that the broker did not confirm. It
-// returns an error if the cause is not the message itself, so that the redrive ends.
-func publish(ctx context.Context, to broker.Publisher, msgs []broker.Message, failed func(i int, err error)) (fatal error) {
-	if len(msgs) == 0 {
-		return nil
-	}
-	receipts, err := to.Publish(ctx, msgs...)
-	for i := range msgs {
-		cause := err
-		if i < len(receipts) {
-			cause = receipts[i].Err
-		}
-		if cause == nil {
-			continue
-		}
-		failed(i, cause)
-		if fatal == nil && !errors.Is(cause, broker.ErrInvalid) && !errors.Is(cause, broker.ErrTooLarge) {
-			fatal = cause
-		}
-	}
-	return fatal
-}
-
-// removeSelected scans from, and passes the selected messages of each batch to prepare. It
-// removes each message for which prepare leaves stays[i] nil.
-func removeSelected(ctx context.Context, c broker.Conn, from broker.Entity, o Options, prepare func(selected []*broker.DeadLetteredMessage, stays []error) error) (Result, error) {
+// removeSelected scans from, and removes the selected messages. If to is not nil, it removes only
+// those that to has published.
+func removeSelected(ctx context.Context, c broker.Conn, from broker.Entity, o Options, to *redriver) (Result, error) {
 	var r Result
 	selects := o.Filter.matcher()
+	removal := &redrive.Removal{DryRun: o.DryRun, All: o.Limit <= 0 && reflect.ValueOf(o.Filter).IsZero()}
 	atLimit := func(more int) bool { return o.Limit > 0 && r.Done+r.OtherSource+r.Refused+int64(more) >= o.Limit }
 	visit := func(batch []broker.DeadLetteredMessage, remove []bool) error {
 		if atLimit(0) { // one batch late, so that errLimit can't hide the failure of a removal
 			return errLimit
+		}
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
 		}
 		var selected []*broker.DeadLetteredMessage
 		var indexes []int
@@ -176,7 +130,24 @@ func removeSelected(ctx context.Context, c broker.Conn, from broker.Entity, o Op
 			}
 		}
 		stays := make([]error, len(selected))
-		err := prepare(selected, stays)
+		var copies []outgoing
+		var err error
+		if to != nil {
+			copies, err = to.prepare(ctx, selected, stays)
+		}
+		if err == nil && removal.Check != nil {
+			intended := make([]bool, len(batch))
+			for i, at := range indexes {
+				intended[at] = stays[i] == nil
+			}
+			err = removal.Check(intended)
+		}
+		if err != nil {
+			return err
+		}
+		if to != nil && !o.DryRun {
+			err = to.publish(ctx, copies)
+		}
 		r.Scanned += int64(len(batch))
 		for i, m := range selected {
 			switch {
@@ -197,7 +168,7 @@ func removeSelected(ctx context.Context, c broker.Conn, from broker.Entity, o Op
 		}
 		return err
 	}
-	err := broker.ScanDeadLetters(ctx, c, from, broker.DeadLetterScan{Visit: visit, Removes: !o.DryRun})
+	err := broker.ScanDeadLetters(redrive.WithRemoval(ctx, removal), c, from, broker.DeadLetterScan{Visit: visit, Removes: !o.DryRun})
 	if isOnly(err, errLimit) {
 		return r, nil
 	}

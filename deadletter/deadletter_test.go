@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/adapters/memory"
+	"github.com/onceline/onceline/bridge"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/deadletter"
 	"github.com/onceline/onceline/internal/bubbletest"
@@ -161,4 +162,29 @@ func numbered(n int) (ids []string) {
 		ids = append(ids, fmt.Sprint(i))
 	}
 	return ids
+}
+
+// A bridge can forward a redriven copy to a topic of the same name, whose groups have other names.
+func TestForwardedCopyReachesAllGroups(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		_, c := withDeadLetters(t, "a")
+		_, other := withDeadLetters(t)
+		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+		defer stop()
+		shipping := broker.Entity{Topic: orders.Topic, Group: "shipping"}
+		check(t, other.Ensure(ctx, shipping))
+		_, err := deadletter.Redrive(ctx, c, dead, orders.Topic, deadletter.Options{})
+		check(t, err)
+		from, err := broker.Subscribe(ctx, c, orders)
+		check(t, err)
+		to, err := other.OpenPublisher(ctx, orders.Topic)
+		check(t, err)
+		check(t, bridge.New(from, to, bridge.Options{Count: 1}).Run(ctx))
+		r, err := broker.Subscribe(ctx, other, shipping)
+		check(t, err)
+		check(t, broker.Consume(ctx, r, func(context.Context, *broker.Delivery) error { stop(); return nil }, broker.ConsumeOptions{}))
+		if ctx.Err() != context.Canceled {
+			t.Error("the handler was not called")
+		}
+	})
 }

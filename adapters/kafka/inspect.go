@@ -2,11 +2,13 @@ package kafka
 
 import (
 	"context"
+	"strings"
 
 	"github.com/onceline/onceline/adapters/kafka/internal/client"
 	"github.com/onceline/onceline/adapters/kafka/internal/inspect"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
+	"github.com/onceline/onceline/internal/redrive"
 )
 
 var _ interface {
@@ -53,13 +55,15 @@ func (c *conn) inspectGroup(ctx context.Context, e broker.Entity) (*inspect.Grou
 	if s.Topic, err = c.Topic(ctx, topic); err != nil {
 		return nil, err
 	}
-	return inspect.Open(ctx, c.Cluster, s, inspect.Options{Share: c.opts.Mode == Share, Uncommitted: c.opts.Uncommitted})
+	return inspect.Open(ctx, c.Cluster, s, inspect.Options{Share: c.opts.Mode == Share, Uncommitted: c.opts.Uncommitted, DeadLetters: group == deadLetterGroup(topic)})
 }
 
 // ListGroups implements driver.ListingConn. It lists both consumer groups and share groups.
 func (c *conn) ListGroups(ctx context.Context) ([]broker.Entity, error) {
 	topics, err := inspect.List(ctx, c.Cluster)
-	if err != nil {
+	if topics != nil && client.Denied(err) {
+		c.WarnOnce("list groups", client.Wrap(err, "kafka: the list omits the groups that the credentials may not describe"))
+	} else if err != nil {
 		return nil, client.Wrap(c.Renewable(err), "kafka: list groups")
 	}
 	// Add the dead-letter group explicitly, because Kafka creates a group only when it is first
@@ -82,4 +86,18 @@ func (c *conn) ListGroups(ctx context.Context) ([]broker.Entity, error) {
 		}
 	}
 	return entities, nil
+}
+
+// RedriveRoute implements redrive.Router.
+func (c *conn) RedriveRoute(ctx context.Context, m *broker.DeadLetteredMessage, topic string) (r redrive.Route, _ error) {
+	group, ofTopic := strings.CutPrefix(m.Source, topic+"/")
+	if !ofTopic {
+		return r, nil
+	}
+	err := inspect.CheckGroupExists(ctx, c.Cluster, group)
+	if client.Denied(err) {
+		c.WarnOnce("redrive "+m.Source, redrive.Unchecked(m.Source, err))
+		err = nil
+	}
+	return redrive.Route{Group: m.Source}, err
 }

@@ -294,15 +294,16 @@ func TestInspectFailedRemovalLosesNothing(t *testing.T) {
 	})
 }
 
-func TestInspectRemovalNoticesAnotherRemoval(t *testing.T) {
+func TestInspectRemovalExcludesAnotherRemoval(t *testing.T) {
 	onInspected(t, broker.DeadLetterGroup, nil, func(s *inspected) {
 		s.publish(messages(3, 0)...)
 		err := broker.ScanDeadLetters(s.ctx(), s.conn, s.e, broker.DeadLetterScan{Removes: true, Visit: func(_ []broker.DeadLetteredMessage, remove []bool) error {
 			remove[2] = true
-			return s.delete("m-1")
+			at.WantErr(s, s.delete("m-1"), broker.ErrConflict)
+			return nil
 		}})
-		at.WantErr(s, err, broker.ErrConflict)
-		s.wantListed("m-0", "m-2")
+		s.check(err)
+		s.wantListed("m-0", "m-1")
 	})
 }
 

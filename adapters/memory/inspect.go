@@ -10,6 +10,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
+	"github.com/onceline/onceline/internal/redrive"
 )
 
 // withSubscription calls f with the named subscription and the current time, under the
@@ -124,4 +125,17 @@ func (c *conn) ListGroups(context.Context) (groups []broker.Entity, err error) {
 		}
 	}
 	return groups, nil
+}
+
+// RedriveRoute implements redrive.Router.
+func (c *conn) RedriveRoute(_ context.Context, m *broker.DeadLetteredMessage, topic string) (r redrive.Route, _ error) {
+	if m.Source == "" {
+		return r, nil
+	}
+	err := c.withSubscription("redrive to", m.Source, func(s *subscription, _ int64) {
+		if s.topic.name == topic {
+			r.Group = s.name
+		}
+	})
+	return r, err
 }

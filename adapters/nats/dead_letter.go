@@ -32,6 +32,7 @@ type deadLetter struct {
 	attempts  uint64
 	form      copyForm
 	duplicate uint64 // sequence of the stored message with the same dedup ID, if any
+	replaces  uint64 // sequence of an earlier copy that was removed, if any
 	err       error  // why the copy isn't stored; nil once it is
 }
 
@@ -97,6 +98,11 @@ func (r *receiver) publishDeadLetters(ctx context.Context, l *link, to string, l
 	r.sendDeadLetters(ctx, l, to, list, closing)
 	for i := range list {
 		for x := &list[i]; x.form < formBare; {
+			if x.err == nil && x.form < formOriginal && x.duplicate > x.replaces && r.wasRemoved(ctx, x, to) {
+				x.replaces = x.duplicate
+				r.sendDeadLetters(ctx, l, to, list[i:i+1], closing)
+				continue
+			}
 			shadowed := x.err == nil && x.form == formOriginal && x.duplicate > 0 && !r.isCopy(ctx, x, to)
 			if !shadowed && !errors.Is(x.err, broker.ErrTooLarge) {
 				break
@@ -111,18 +117,31 @@ func (r *receiver) publishDeadLetters(ctx context.Context, l *link, to string, l
 // l, rather than a different message with the same ID. It returns false if a
 // lookup fails.
 func (r *receiver) isCopy(ctx context.Context, l *deadLetter, to string) bool {
+	m, _ := r.readDuplicate(ctx, l, to)
+	return m != nil && m.Subject == to && bytes.Equal(m.Data, l.msg.Data)
+}
+
+// wasRemoved reports whether the stored message that has l's dedup ID may be gone. The stream
+// remembers the ID of a removed dead letter, whose original can fail again after a replay. If the
+// lookup is denied, a first delivery is taken as the sign of a replay.
+func (r *receiver) wasRemoved(ctx context.Context, l *deadLetter, to string) bool {
+	m, err := r.readDuplicate(ctx, l, to)
+	return m == nil && (!r.c.lookupDenied(err) || l.attempts == 1)
+}
+
+// readDuplicate returns the stored message that has l's dedup ID, or nil.
+func (r *receiver) readDuplicate(ctx context.Context, l *deadLetter, to string) (*storedMessage, error) {
 	ctx, done := r.c.whileConnected(ctx)
 	defer done()
+	g := &inspectedGroup{c: r.c}
 	name, err := r.c.streamOf(ctx, to)
-	if err != nil {
-		return false
+	if err == nil {
+		g.stream, err = r.c.stream(ctx, name)
 	}
-	s, err := r.c.stream(ctx, name)
 	if err != nil {
-		return false
+		return nil, err
 	}
-	m, err := r.c.getMessage(ctx, s, l.duplicate)
-	return err == nil && m.Subject == to && bytes.Equal(m.Data, l.msg.Data)
+	return g.readMessage(ctx, messageQuery{Sequence: l.duplicate})
 }
 
 // checkRetention returns an error if the dead-letter stream would confirm a
@@ -220,6 +239,9 @@ func (r *receiver) deadLetterCopy(l *deadLetter, to string) *natsgo.Msg {
 	// distinguishes a stream from a recreated stream of the same name.
 	a, _ := parseAckSubject(l.msg.Reply)
 	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d %s %s", r.source, a.stream, a.stored, dedupID))
+	if l.replaces > 0 {
+		sum = sha256.Sum256(strconv.AppendUint(sum[:], l.replaces, 10))
+	}
 	if l.form == formUnmarked {
 		m.Header.Set(headerMsgID, base64.RawURLEncoding.EncodeToString(sum[:12]))
 		return m

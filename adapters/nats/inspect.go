@@ -135,11 +135,22 @@ type storedMessage struct {
 	Header   []byte `json:"hdrs"`
 	Data     []byte
 	Time     time.Time
+
+	delivered *natsgo.Msg // set if the message came from a temporary consumer
 }
 
 // readMessage returns a message of the stream, or nil if none matches. It queries the stream's
 // leader. The SDK would use a direct get if the stream allows it, which a stale replica may answer.
-func (g *inspectedGroup) readMessage(ctx context.Context, q messageQuery) (*storedMessage, error) {
+func (g *inspectedGroup) readMessage(ctx context.Context, q messageQuery) (found *storedMessage, _ error) {
+	if g.mayCutLeafNode() {
+		err := g.eachRemoteMessage(ctx, []string{cmp.Or(q.NextFor, ">")}, q, 1, func(m *storedMessage) (more bool, _ error) {
+			if q.NextFor != "" || m.Sequence == q.Sequence {
+				found = m
+			}
+			return false, nil
+		})
+		return found, err
+	}
 	reply, err := callAPI[struct{ Message *storedMessage }](ctx, g.c, "STREAM.MSG.GET."+g.streamName(), q)
 	if hasCode(err, jetstream.JSErrCodeMessageNotFound) {
 		return nil, nil
@@ -165,6 +176,9 @@ func (g *inspectedGroup) firstMessage(ctx context.Context, filters []string, q m
 // asDelivered returns m in the form in which a consumer would deliver it. It has a reply subject
 // only because decode needs that to derive an ID for a message from another library.
 func (m *storedMessage) asDelivered() *natsgo.Msg {
+	if m.delivered != nil {
+		return m.delivered
+	}
 	header, _ := natsgo.DecodeHeadersMsg(m.Header) // a garbled header never hides a message
 	reply := ackPrefix + "stream.consumer.1." + strconv.FormatUint(m.Sequence, 10) + ".0." + strconv.FormatInt(m.Time.UnixNano(), 10) + ".0"
 	return &natsgo.Msg{Subject: m.Subject, Reply: reply, Header: header, Data: m.Data}
@@ -252,7 +266,7 @@ func (g *inspectedGroup) oldestAge(ctx context.Context) (age broker.Figure[time.
 		}
 		return err
 	})
-	if g.c.lookupDenied(err) {
+	if g.c.lookupDenied(err) || errors.Is(err, errNoTemporaryConsumer) || errors.Is(err, broker.ErrIncomplete) {
 		return age, nil
 	}
 	return broker.Figure[time.Duration]{Value: slices.Max(ages), Trust: broker.Exact}, err

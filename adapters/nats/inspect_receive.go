@@ -11,8 +11,8 @@ import (
 	natsgo "github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/onceline/onceline/adapters/internal/grace"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/grace"
 )
 
 const (
@@ -95,11 +95,11 @@ func (s *scanner) scanByReceiving(ctx context.Context, k jetstream.Consumer, wan
 
 // pull receives up to n messages. If it fails, it still returns the messages that it has
 // received.
-func (s *scanner) pull(ctx context.Context, k jetstream.Consumer, n int) ([]*natsgo.Msg, error) {
+func (g *inspectedGroup) pull(ctx context.Context, k jetstream.Consumer, n int) ([]*natsgo.Msg, error) {
 	info := k.CachedInfo()
 	n = min(n, scanPull, cmp.Or(info.Config.MaxRequestBatch, scanPull))
 	wait := min(scanPullWait, cmp.Or(info.Config.MaxRequestExpires, scanPullWait))
-	return request(ctx, s.c, s.c.api+"CONSUMER.MSG.NEXT."+info.Stream+"."+info.Name, func(ctx context.Context) (msgs []*natsgo.Msg, _ error) {
+	return request(ctx, g.c, g.c.api+"CONSUMER.MSG.NEXT."+info.Stream+"."+info.Name, func(ctx context.Context) (msgs []*natsgo.Msg, _ error) {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}

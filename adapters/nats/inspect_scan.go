@@ -1,6 +1,7 @@
 package nats
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -11,9 +12,10 @@ import (
 	natsgo "github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/onceline/onceline/adapters/internal/grace"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
+	"github.com/onceline/onceline/internal/grace"
+	"github.com/onceline/onceline/internal/redrive"
 )
 
 // A scan normally reads the stream and deletes messages from it, which leaves the consumer
@@ -57,7 +59,11 @@ func (c *conn) ScanDeadLetters(ctx context.Context, e broker.Entity, scan broker
 		return s.scanStream(ctx, g.topicFilters(), 1)
 	}
 	for _, k := range g.consumers {
-		if err := s.scanConsumer(ctx, k, acks); err != nil {
+		err := s.scanConsumer(ctx, k, acks)
+		if errors.Is(err, errNoTemporaryConsumer) {
+			err = s.scanConsumer(ctx, k, true)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -73,7 +79,7 @@ func (s *scanner) lastSequence() uint64 { return s.stream.CachedInfo().State.Las
 // mustRemoveByAck reports whether the scan has to remove messages by acking them, because it
 // must not delete them from the stream. It returns an error if neither is possible.
 func (s *scanner) mustRemoveByAck(ctx context.Context) (bool, error) {
-	if !s.scan.Removes {
+	if !s.scan.Removes && !redrive.RemovalOf(ctx).DryRun {
 		return false, nil
 	}
 	obstacle, err := s.obstacleToDeleting(ctx)
@@ -87,7 +93,7 @@ func (s *scanner) mustRemoveByAck(ctx context.Context) (bool, error) {
 	case !canReceiveFreely(s.consumers[0].CachedInfo().Config):
 		return false, broker.Errorf(broker.ErrUnsupported, nil, "remove dead letters from %s: %s, and %s", s.name, obstacle, needsFreeReceives)
 	}
-	return true, nil
+	return s.scan.Removes, nil
 }
 
 // obstacleToDeleting returns why messages must not be deleted from the stream, or "".
@@ -169,6 +175,14 @@ func (s *scanner) scanStream(ctx context.Context, filters []string, from uint64)
 // trips, each step searches for the next match and, if matches have been dense, also reads the
 // following sequences concurrently.
 func (s *scanner) eachMessage(ctx context.Context, filters []string, from, through uint64, f func(*storedMessage) (more bool, _ error)) error {
+	if s.mayCutLeafNode() && from <= through {
+		return s.eachRemoteMessage(ctx, filters, messageQuery{Sequence: from}, scanPull, func(m *storedMessage) (more bool, _ error) {
+			if m.Sequence > through {
+				return false, nil
+			}
+			return f(m)
+		})
+	}
 	for ahead := 2; from <= through; {
 		first, err := s.firstMessage(ctx, filters, messageQuery{Sequence: from})
 		if err != nil {
@@ -210,12 +224,15 @@ func (s *scanner) visit(ctx context.Context, msgs []*natsgo.Msg, remove func(con
 			d.Topic, d.Route = s.topic, s.topic
 		}
 		if a, ok := parseAckSubject(m.Reply); ok {
-			d.FailedAt = a.storedAt()
+			d.FailedAt, d.Position.Offset = a.storedAt(), a.stream
 		}
 		var err error
 		if d.SourceTopic, err = s.sourceTopic(ctx, d.Headers.Get(driver.HeaderSource)); err != nil {
 			return s.wrap(ctx, err)
 		}
+		// A subject in the envelope is from an earlier failure, so only the plain header counts.
+		d.SourceRoute = cmp.Or(m.Header.Get(headerSubject), d.SourceTopic)
+		d.SourceTopic = cmp.Or(d.SourceTopic, d.SourceRoute)
 	}
 	visitErr := s.scan.Visit(batch, marks)
 	ctx, cancel := grace.Extend(ctx)

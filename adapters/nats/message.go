@@ -193,6 +193,7 @@ func nativeName(name string) string { return broker.NativePrefix + strings.ToLow
 type ackInfo struct {
 	delivered uint64 // delivery count, including this delivery
 	stream    uint64 // sequence in the stream
+	consumer  string // sequence among the consumer's deliveries
 	stored    string // when the stream stored the message, in nanoseconds
 	pending   uint64 // messages that the consumer has yet to deliver
 }
@@ -226,6 +227,6 @@ func parseAckSubject(reply string) (a ackInfo, ok bool) {
 	a.delivered, errs[0] = strconv.ParseUint(tokens[at], 10, 63)
 	a.stream, errs[1] = strconv.ParseUint(tokens[at+1], 10, 64)
 	a.pending, errs[2] = strconv.ParseUint(tokens[at+4], 10, 64)
-	a.stored = tokens[at+3]
+	a.consumer, a.stored = tokens[at+2], tokens[at+3]
 	return a, errors.Join(errs[:]...) == nil && a.delivered > 0
 }

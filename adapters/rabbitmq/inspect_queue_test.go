@@ -12,6 +12,7 @@ import (
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/adapters/rabbitmq/internal/rabbittest"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/deadletter"
 	"github.com/onceline/onceline/localstack/fault"
 )
 
@@ -90,7 +91,6 @@ func overlappingScansMissNothingSilently(s *inspected) {
 			if all, err := s.scan(other, nil); !errors.Is(err, broker.ErrIncomplete) && (err != nil || len(all) != 100) {
 				s.Errorf("the inner scan visited %d messages: %v", len(all), err)
 			}
-			// A scan that stops early changes the order of a quorum queue.
 			stop := errors.New("stop")
 			_ = broker.ScanDeadLetters(s.Context(), other, s.dead, broker.DeadLetterScan{Visit: func([]broker.DeadLetteredMessage, []bool) error { return stop }})
 			return nil
@@ -177,17 +177,42 @@ func TestScanRefusesQuorumQueuesThatItCouldDamage(t *testing.T) {
 	})
 }
 
-func TestScanKeepsMessagesWhoseCopiesAreRefused(t *testing.T) {
-	rabbittest.Run(t, func(t *testing.T, v *rabbittest.Virtual) {
-		s := &inspected{T: t, conn: dialVirtual(t, v), dead: broker.Entity{Subscription: "full"}}
-		declareQueue(t, v.Raw(t), "full", amqp.Table{"x-queue-type": "quorum", "x-max-length": int32(99), "x-overflow": "reject-publish"})
-		s.publish("/full", at.Messages(100, "m")...)
-		for range 25 {
-			_, err := s.scan(s.conn, nil)
-			at.WantErr(t, err, broker.ErrBusy)
+func fullQueueLosesNothing(s *inspected) {
+	s.dead = broker.Entity{Subscription: s.from.Topic + ".full"}
+	declareQueue(s, s.raw(), s.dead.Subscription, amqp.Table{"x-queue-type": "quorum", "x-max-length": int32(99), "x-overflow": "reject-publish"})
+	s.publish("/"+s.dead.Subscription, at.Messages(100, "m")...)
+	for range 4 { // more than the policy's delivery limit
+		if _, err := s.scan(s.conn, nil); s.copies() {
+			at.WantErr(s, err, broker.ErrUnsupported)
+		} else {
+			must(s, err)
 		}
-		s.awaitWaiting(s.dead, 100)
-	})
+	}
+	if r, err := deadletter.Redrive(s.Context(), s.conn, s.dead, s.from.Topic, deadletter.Options{}); err != nil || r.Done != 100 {
+		s.Errorf("the redrive returned %+v: %v", r, err)
+	}
+}
+
+// Another client's message has no ID. It is dead-lettered by the adapter, and then by the broker.
+func redriveKeepsRoutingKey(s *inspected) {
+	raw, exchange := s.raw(), s.from.Topic+".events"
+	must(s, raw.ExchangeDeclare(exchange, "topic", true, false, false, false, nil))
+	e := broker.Entity{Topic: exchange + "/order.*", Group: "billing", DeadLetter: s.from.DeadLetter}
+	at.Ensure(s, s.conn, e)
+	must(s, raw.Publish(exchange, "order.placed", true, false, amqp.Publishing{}))
+	for _, query := range []string{"", "?dead-letter=reject", ""} {
+		r := at.Subscribe(s, dialURL(s, "rabbitmq://"+s.address+"/"+query, Queues(s.kind), Dialer(s.connect)), e)
+		d := at.ReceiveOne(s, r)
+		if d.Topic != e.Topic || d.Route != "order.placed" {
+			s.Fatalf("the message has the topic %s and the route %s", d.Topic, d.Route)
+		}
+		at.Settle(s, r, broker.DeadLetter, *d)
+		at.Close(s, r)
+		s.awaitWaiting(s.dead, 1)
+		if r, err := deadletter.Redrive(s.Context(), s.conn, s.dead, e.Topic, deadletter.Options{}); err != nil || r.Done != 1 {
+			s.Fatalf("the redrive returned %+v: %v", r, err)
+		}
+	}
 }
 
 func TestScanOfClassicQueueEndsBeforeConsumerTimeout(t *testing.T) {

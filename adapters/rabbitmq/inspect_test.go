@@ -57,6 +57,8 @@ var inspectionCases = []inspectionCase{
 	{"reader", allKinds, readerMayLook},
 	{"policy overrides no limit", []Kind{Quorum}, policyOverridesNoLimit},
 	{"broker's own dead letters", queueKinds, brokerDeadLettersKeepTheirHistory},
+	{"full queue", []Kind{Quorum}, fullQueueLosesNothing},
+	{"redrive keeps the routing key", queueKinds, redriveKeepsRoutingKey},
 	{"held messages", queueKinds, heldMessagesMakeScanIncomplete},
 	{"overlapping scans", queueKinds, overlappingScansMissNothingSilently},
 	{"priorities", queueKinds, prioritiesAreVisitedOnce},
@@ -132,6 +134,9 @@ func definitionsFile(t *testing.T, more map[string]emulator.Permissions, policie
 	return servers.RabbitMQConfig(map[string]string{"load_definitions": file})
 }
 
+// copies reports whether a listing republishes the messages. Only the emulator has release 4.3.
+func (s *inspected) copies() bool { return s.kind == Quorum && (s.old || s.virtual == nil) }
+
 func (s *inspected) dial(user string) broker.Conn {
 	return dialURL(s, "rabbitmq://"+user+":guest@"+s.address+"/", Queues(s.kind), Dialer(s.connect))
 }
@@ -181,6 +186,7 @@ func (s *inspected) fail(n int) []broker.DeadLetteredMessage {
 func (s *inspected) scan(c broker.Conn, remove func(*broker.DeadLetteredMessage) bool) (all []broker.DeadLetteredMessage, err error) {
 	err = broker.ScanDeadLetters(at.Context(s, 5*time.Minute), c, s.dead, broker.DeadLetterScan{Removes: remove != nil, Visit: func(batch []broker.DeadLetteredMessage, marks []bool) error {
 		for i := range batch {
+			batch[i].Position = broker.Position{} // a removal moves the other messages of a stream
 			marks[i] = remove != nil && remove(&batch[i])
 		}
 		all = append(all, batch...)
@@ -238,7 +244,7 @@ func looksChangeNothing(s *inspected) {
 	}
 	s.wantDead(want)
 	for _, d := range s.settleAll(s.dead, broker.Ack, len(want)) {
-		if s.kind != Classic && d.Attempt.Number != 1 {
+		if (s.kind == Stream || s.copies()) && d.Attempt.Number != 1 {
 			s.Errorf("%s has the attempt %d", d.ID, d.Attempt.Number)
 		}
 	}
@@ -339,7 +345,7 @@ func readerMayLook(s *inspected) {
 	}
 	for range 4 {
 		got, err := s.scan(reader, nil)
-		if s.kind == Quorum {
+		if s.copies() {
 			at.WantErr(s, err, broker.ErrUnauthorized)
 		} else if err != nil || !reflect.DeepEqual(got, want) {
 			s.Fatalf("listed %d messages: %v", len(got), err)

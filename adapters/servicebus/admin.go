@@ -190,7 +190,8 @@ func (c *conn) ensureQueue(ctx context.Context, e broker.Entity, duplicates bool
 		return f, err
 	}
 	p := &admin.QueueProperties{UserMetadata: to.Ptr(metadata), RequiresDuplicateDetection: to.Ptr(duplicates),
-		DuplicateDetectionHistoryTimeWindow: isoSetting(e.Window), LockDuration: isoSetting(e.Lease)}
+		DuplicateDetectionHistoryTimeWindow: isoSetting(e.Window), LockDuration: isoSetting(e.Lease),
+		DeadLetteringOnMessageExpiration: keepsExpired(e)}
 	if c.sessions(e) {
 		p.RequiresSession = to.Ptr(true)
 	}
@@ -239,7 +240,8 @@ func (c *conn) ensureTopic(ctx context.Context, e broker.Entity, duplicates bool
 }
 
 func (c *conn) ensureSubscription(ctx context.Context, e broker.Entity, s source) error {
-	p := &admin.SubscriptionProperties{UserMetadata: to.Ptr(metadata), LockDuration: isoSetting(e.Lease)}
+	p := &admin.SubscriptionProperties{UserMetadata: to.Ptr(metadata), LockDuration: isoSetting(e.Lease),
+		DeadLetteringOnMessageExpiration: keepsExpired(e)}
 	if c.sessions(e) {
 		p.RequiresSession = to.Ptr(true)
 	}
@@ -277,6 +279,15 @@ func createWithLimit(e broker.Entity, create func(limit *int32) error) error {
 		}
 	}
 	return create(nil)
+}
+
+// keepsExpired returns true for a dead-letter entity, and otherwise nil for the default. A forwarded
+// dead letter keeps its time to live, and would expire without a trace (SB-F-704).
+func keepsExpired(e broker.Entity) *bool {
+	if e.Group != broker.DeadLetterGroup {
+		return nil
+	}
+	return new(true)
 }
 
 // duplicates reports whether a new entity for e gets duplicate detection.

@@ -3,9 +3,11 @@ package servicebus
 import (
 	"context"
 	"errors"
+	"net/http"
 	"sync/atomic"
 	"time"
 
+	"github.com/Azure/azure-sdk-for-go/sdk/azcore/policy"
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore/runtime"
 	"github.com/Azure/azure-sdk-for-go/sdk/messaging/azservicebus"
 
@@ -62,21 +64,28 @@ func (in *inspection) hasSessions() bool {
 
 // counts are an entity's numbers of messages (SB-F-700).
 type counts struct {
+	known        bool
 	stored       int64 // includes locked and deferred messages
 	scheduled    int64
 	deadLettered int64 // in the entity's own dead-letter sub-queue
 }
 
 // count returns the entity's numbers of messages, or zeros if the entity's settings can't be
-// read.
+// read or the service withholds the numbers.
 func (in *inspection) count(ctx context.Context) (n counts, _ error) {
 	if in.facts == nil {
 		return n, nil
 	}
 	var active, scheduled, dead, transferDead int32
 	found := false
-	err := retryAdmin(ctx, func(ctx context.Context) error {
-		if in.src.queue != "" {
+	var response *http.Response
+	err := retryAdmin(ctx, func(ctx context.Context) (err error) {
+		defer func() {
+			if recover() != nil {
+				err = errPanic
+			}
+		}()
+		if ctx, response = policy.WithCaptureResponse(ctx, &response), nil; in.src.queue != "" {
 			q, err := in.c.admin.GetQueueRuntimeProperties(ctx, in.src.queue, nil)
 			if found = q != nil; found {
 				active, scheduled, dead, transferDead = q.ActiveMessageCount, q.ScheduledMessageCount, q.DeadLetterMessageCount, q.TransferDeadLetterMessageCount
@@ -90,16 +99,18 @@ func (in *inspection) count(ctx context.Context) (n counts, _ error) {
 		return err
 	})
 	switch {
+	case err != nil && ctx.Err() == nil && response != nil && response.StatusCode == http.StatusOK: // SB-F-703
+		return n, nil
 	case err != nil:
 		return n, failure(ctx, err, "count the messages of %s", in.name)
 	case !found:
 		return n, broker.Errorf(broker.ErrNotFound, nil, "count the messages of %s", in.name)
 	case in.src.subQueue == azservicebus.SubQueueDeadLetter:
-		return counts{stored: int64(dead)}, nil
+		return counts{known: true, stored: int64(dead)}, nil
 	case in.src.subQueue == azservicebus.SubQueueTransfer:
-		return counts{stored: int64(transferDead)}, nil
+		return counts{known: true, stored: int64(transferDead)}, nil
 	}
-	return counts{stored: int64(active), scheduled: int64(scheduled), deadLettered: int64(dead)}, nil
+	return counts{known: true, stored: int64(active), scheduled: int64(scheduled), deadLettered: int64(dead)}, nil
 }
 
 // newLinks returns links for a receiver without sessions. The caller closes them with closeLinks.
@@ -147,7 +158,7 @@ func (c *conn) Backlog(ctx context.Context, e broker.Entity) (b broker.Backlog, 
 		return b, err
 	}
 	n, err := in.count(ctx)
-	if err != nil {
+	if !n.known {
 		return b, err
 	}
 	b.Waiting = broker.Figure[int64]{Value: n.stored + n.scheduled, Trust: broker.Approximate}

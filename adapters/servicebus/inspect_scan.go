@@ -14,6 +14,7 @@ import (
 	"github.com/onceline/onceline/adapters/internal/holdscan"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
+	"github.com/onceline/onceline/internal/redrive"
 )
 
 const (
@@ -25,6 +26,9 @@ const (
 
 	// defaultDeliveries is the service's default limit (SB-F-18).
 	defaultDeliveries = 10
+
+	// reasonExpired is the service's reason for a message whose time to live has ended.
+	reasonExpired = "TTLExpiredException"
 
 	// propertyFailedAt is the application property that holds the time at which a consumer
 	// dead-lettered the message, in Unix milliseconds. It never becomes a header.
@@ -38,7 +42,7 @@ func (c *conn) ScanDeadLetters(ctx context.Context, e broker.Entity, scan broker
 	if lookupErr != nil && !errors.Is(lookupErr, broker.ErrUnauthorized) && !errors.Is(lookupErr, errNoAdmin) {
 		return lookupErr
 	}
-	if scan.Removes && in.src.subQueue == 0 { // a sub-queue counts no deliveries (SB-F-45)
+	if (scan.Removes || redrive.RemovalOf(ctx).DryRun) && in.src.subQueue == 0 { // a sub-queue counts no deliveries (SB-F-45)
 		if in.facts == nil {
 			return broker.Errorf(broker.ErrUnsupported, lookupErr, "remove dead letters from %s: can't look up its delivery limit, which the removal could exceed", in.name)
 		}
@@ -47,6 +51,9 @@ func (c *conn) ScanDeadLetters(ctx context.Context, e broker.Entity, scan broker
 		}
 	}
 	before, err := in.count(ctx)
+	if err == nil && in.facts != nil && !before.known {
+		c.ReportWarning(broker.Errorf(broker.ErrIncomplete, nil, "scan dead letters of %s: the service reports no message count, so missed messages can't be detected", in.name))
+	}
 	switch {
 	case err != nil:
 	case in.hasSessions():
@@ -81,6 +88,9 @@ func (in *inspection) liftDeliveryLimit(ctx context.Context, e broker.Entity) er
 	}
 	if e.Group != broker.DeadLetterGroup || in.facts.metadata != metadata || limit != defaultDeliveries {
 		return refuse(nil)
+	}
+	if redrive.RemovalOf(ctx).DryRun {
+		return nil
 	}
 	err := retryAdmin(ctx, func(ctx context.Context) error {
 		admin, src, unlimited := in.c.admin, in.src, new(int32(unlimitedDeliveries))
@@ -159,6 +169,12 @@ func (in *inspection) describe(m *azservicebus.ReceivedMessage) broker.DeadLette
 		// can't serve as FailedAt (SB-F-702).
 		d.SourceTopic = d.Topic
 		d.Source = cmp.Or(d.Headers.Get(driver.HeaderSource), in.name[:strings.Index(in.name, "/$")])
+		// A dead letter that has expired in a dead-letter entity still belongs to its first source.
+		recorded, _ := m.ApplicationProperties[driver.HeaderSource].(string)
+		source := cmp.Or(driver.Unescape(recorded), d.Source)
+		if first, err := parseSource(source); err == nil && deref(m.DeadLetterReason) == reasonExpired {
+			d.Source, d.SourceTopic = source, cmp.Or(first.queue, first.topic)
+		}
 	} else {
 		source, _ := parseSource(d.Headers.Get(driver.HeaderSource))
 		d.SourceTopic, d.FailedAt = cmp.Or(source.queue, source.topic), deref(m.EnqueuedTime)

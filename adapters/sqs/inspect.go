@@ -8,11 +8,13 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"sync"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/aws/arn"
 	"github.com/aws/aws-sdk-go-v2/service/sns"
 	awssqs "github.com/aws/aws-sdk-go-v2/service/sqs"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/onceline/onceline/broker"
 )
@@ -116,18 +118,29 @@ func (c *conn) listQueues(ctx context.Context) (map[string]*listedQueue, error) 
 		if err != nil {
 			return nil, failure(ctx, err, "list queues")
 		}
+		var mu sync.Mutex
+		lookups, ctx := errgroup.WithContext(ctx)
+		lookups.SetLimit(scanRequests)
 		for _, url := range page.QueueUrls {
-			q, tags, err := c.lookUpWithTags(ctx, ref{owner: path.Base(path.Dir(url)), exact: true}, path.Base(url))
-			if errors.Is(err, broker.ErrNotFound) {
-				continue // it was deleted after the listing
-			} else if err != nil {
-				return nil, fmt.Errorf("list queues: %w", err)
-			}
-			listed := &listedQueue{Queue: q, topic: tags[tagTopic], group: tags[tagGroup]}
-			if listed.topic == "" && listed.group != "" && c.topics == nil {
-				listed.topic = q.Name // an operator's queue has no topic tag
-			}
-			queues[q.Name] = listed
+			lookups.Go(func() error {
+				q, tags, err := c.lookUpWithTags(ctx, ref{owner: path.Base(path.Dir(url)), exact: true}, path.Base(url))
+				if errors.Is(err, broker.ErrNotFound) {
+					return nil // it was deleted after the listing
+				} else if err != nil {
+					return fmt.Errorf("list queues: %w", err)
+				}
+				listed := &listedQueue{Queue: q, topic: tags[tagTopic], group: tags[tagGroup]}
+				if listed.topic == "" && listed.group != "" && c.topics == nil {
+					listed.topic = q.Name // an operator's queue has no topic tag
+				}
+				mu.Lock()
+				defer mu.Unlock()
+				queues[q.Name] = listed
+				return nil
+			})
+		}
+		if err := lookups.Wait(); err != nil {
+			return nil, err
 		}
 	}
 	return queues, nil

@@ -28,7 +28,7 @@ const (
 	// in flight (SQS-F-30).
 	maxScanned = 50_000
 
-	// scanRequests is how many requests renew or release leases at a time.
+	// scanRequests is how many requests an inspection sends at a time.
 	scanRequests = 16
 
 	// maxSources bounds the cache of source queues, whose names come from messages.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
+	"github.com/onceline/onceline/internal/redrive"
 	"github.com/onceline/onceline/internal/throttle"
 	"github.com/onceline/onceline/internal/transfer"
 )
@@ -28,11 +29,15 @@ type publisher struct {
 }
 
 func (c *conn) OpenPublisher(ctx context.Context, topic string, o broker.PublisherOptions) (driver.Publisher, error) {
-	r, err := c.topicRef(topic)
+	parse, find := c.topicRef, c.findTopic
+	if redrive.IsDirect(ctx) && c.topics != nil {
+		parse, find = c.queueRef, c.findQueue
+	}
+	r, err := parse(topic)
 	if err != nil {
 		return nil, err
 	}
-	q, err := c.findTopic(ctx, r.narrowed(o.Entity))
+	q, err := find(ctx, r.narrowed(o.Entity))
 	if err != nil {
 		return nil, err
 	}

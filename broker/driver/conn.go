@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/redrive"
 	"github.com/onceline/onceline/internal/throttle"
 	"github.com/onceline/onceline/internal/transfer"
 )
@@ -186,6 +187,10 @@ func (c *conn) As(target any) bool {
 	}
 	if i, ok := target.(*broker.Inspector); ok && i != nil {
 		*i = c
+		return true
+	}
+	if r, ok := target.(*redrive.Router); ok && r != nil {
+		*r = c
 		return true
 	}
 	return healthView{c.monitor, &c.gate, c}.as(target) || c.driver.As(target)

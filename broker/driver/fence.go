@@ -9,6 +9,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/internal/handover"
+	"github.com/onceline/onceline/internal/receiveloop"
 )
 
 // This file has the fence, the check that lets a delivery be settled only once, and only while
@@ -26,6 +27,8 @@ type lease struct {
 	deadline atomic.Int64  // unix nanoseconds; 0: none
 	token    Token
 	receiver *receiver
+
+	forOtherGroup bool // the delivery is a redriven copy for another group
 }
 
 // status is the settle status of a handle. Its phase is one of:
@@ -65,6 +68,10 @@ func (l *lease) Settle(ctx context.Context, s []broker.Settlement) error {
 // As implements [broker.Handle]. Transactions also use it to find the lease inside a
 // wrapped handle.
 func (l *lease) As(target any) bool {
+	if other, ok := target.(*receiveloop.ForOtherGroup); ok {
+		*other = receiveloop.ForOtherGroup(l.forOtherGroup)
+		return true
+	}
 	if self, ok := target.(**lease); ok {
 		*self = l
 		return true

@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/redrive"
 )
 
 // An adapter's Conn can implement these optional interfaces to support inspection. The entity
@@ -61,6 +62,7 @@ func (c *conn) ScanDeadLetters(ctx context.Context, e broker.Entity, scan broker
 	visit := func(batch []broker.DeadLetteredMessage, remove []bool) error {
 		for i := range batch {
 			describeFailure(&batch[i])
+			batch[i].Copy, _ = redrive.CutAddress(batch[i].Copy)
 		}
 		err := scan.Visit(batch, remove)
 		if !scan.Removes {

@@ -60,6 +60,7 @@ func (r *receiver) Receive(ctx context.Context, max int) ([]broker.Delivery, err
 			r.monitor.ReportContact()
 			for i := range ds {
 				origin.UnescapeNames(ds[i].Headers)
+				r.takeAddress(&ds[i])
 				if r.id != nil {
 					ds[i].ID = cmp.Or(r.id(&ds[i].Message), ds[i].ID)
 				}

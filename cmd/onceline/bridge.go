@@ -41,10 +41,9 @@ The bridge runs until interrupted, or with --drain until the source is idle. The
 database must be reachable at the start; later outages are retried.
 
 Without --count, --drain then checks the source. If its group still has messages, such as delayed
-retries, the bridge waits for them for up to --patience. Messages that remain in the group, or in
---dead-letter, make the exit code 1. (With --refused or --late dead-letter, earlier dead letters
-are only a warning.) So that a shared topic can be drained, the backlog of its other groups is only
-a warning, and so is a broker that can't report its backlog.
+retries, the bridge waits for them for up to --patience. Messages that remain in the group make the
+exit code 1. Earlier dead letters and the backlog of other groups are only a warning, and so is a
+broker that can't report its backlog.
 
 Before you retire a broker, name the application's groups with --require-empty, and their
 --dead-letter topic. Exit code 0 then means that the broker has confirmed that all are empty.

@@ -49,10 +49,10 @@ func TestDrainCountsTheTopicsDeadLetters(t *testing.T) {
 	inMemory(t, func(s shell) {
 		const drain = drainOrders + "billing --dead-letter dead"
 		s.deadLetter("payments", "bad", "p")
-		s.run(0, "", drain)
+		s.run(0, "", drain+" --require-empty billing")
 		s.deadLetter("orders", "bad", "a")
-		s.run(report.ExitDifference, "", drain, "the dead-letter topic dead still has 1 message")
-		s.run(0, "", drain+" --refused dead-letter", "warning: group dead-letters of dead still has 2 messages")
+		s.run(report.ExitDifference, "", drain+" --require-empty billing", "the dead-letter topic dead still has 1 message")
+		s.run(0, "", drain, "warning: group dead-letters of dead still has 2 messages")
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -11,6 +12,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/cmd/onceline/internal/bridgerun"
 	"github.com/onceline/onceline/cmd/onceline/internal/inspect"
+	"github.com/onceline/onceline/internal/console"
 	"github.com/onceline/onceline/internal/input"
 )
 
@@ -24,9 +26,10 @@ spends one of its deliveries. A crash during a redrive or a delete loses nothing
 A message is selected if it passes every filter: --id, --reason, --source-topic, --since and
 --before. Long work prints its progress to standard error every 5 s.
 
---dry-run only lists. A listing has side effects on some brokers: on a RabbitMQ quorum queue it
-republishes each message to the end of the queue, and on SQS and Pub/Sub it hides the messages
-until it ends. On Service Bus, a real redrive or delete raises the group's default delivery limit.
+--dry-run makes the checks of a real run, and otherwise only lists. On SQS, Pub/Sub and RabbitMQ
+queues, a listing hides the messages until it ends. On a quorum queue before RabbitMQ 4.3, it
+republishes all of them in order. On Service Bus, a real redrive or delete raises the group's
+default delivery limit.
 
 Exit codes: 0 done; 1 an --id matched no message, or a selected message was left; 2 a wrong command
 line, or the broker can't do this safely; 3 the broker is unreachable, the command was
@@ -48,8 +51,8 @@ func newDeadLettersList() *cobra.Command {
 Listing never removes a message or spends one of its deliveries. Control characters are shown as
 escapes, and long values are cut unless you give --full.
 
-On a RabbitMQ quorum queue, listing republishes each message to the end of the queue. This restarts
-its delivery count and TTL, and a crash can leave duplicates.
+On a quorum queue before RabbitMQ 4.3, listing republishes all messages in order. This restarts
+their delivery count and TTL, and a crash can leave duplicates.
 
 --json prints a whole message on each line. It has the fields of "sub --json", reason and, if they
 are recorded, source, source_topic, attempts and failed_at. "pub --json" accepts these lines.
@@ -77,14 +80,16 @@ func newDeadLettersRedrive() *cobra.Command {
 	var f deadLetterFlags
 	cmd := &cobra.Command{
 		Use:   "redrive --url URL --dead-letter TOPIC --topic TOPIC",
-		Short: "Move selected dead-lettered messages back to their topic",
-		Long: `Publish each selected message to --topic, and remove it once the broker has it. Without a filter,
-every message is selected. A message that failed in another topic stays and is reported, unless
-you give --any-source.
+		Short: "Move selected dead-lettered messages back to their group",
+		Long: `Send each selected message back to the group of --topic in which it failed, and remove it once the
+broker has the copy. Without a filter, every message is selected. A message stays and is reported
+if it failed in another topic, or if its group is gone or may filter the copy out.
 
-Messages keep their IDs, and are delivered even inside the topic's dedup window. Every group of
-the topic gets them; an inbox skips them in the groups that had succeeded. A message that fails
-again is not moved a second time. After a crash, run the command again.
+On SQS and RabbitMQ queues, the copy goes straight to the group's queue. Elsewhere it goes to the
+topic, and other groups skip it if they use Consume of a release after v0.3.0.
+
+Messages keep their IDs and routes, and are delivered even inside the topic's dedup window. A
+message that fails again is not moved a second time. After a crash, run the command again.
 
 Exit codes: 0 every selected message was moved; 1 an --id matched no message, or a selected message
 was left; 2 a wrong command line, or the broker can't do this safely; 3 the broker is unreachable,
@@ -107,7 +112,9 @@ the command was interrupted, or messages may have been missed.`,
 	f.register(cmd)
 	cmd.Flags().StringVar(&f.Topic, "topic", "", "topic to publish to")
 	cmd.Flags().Int64Var(&f.Limit, "limit", 0, "select at most this many messages (default no limit)")
-	cmd.Flags().BoolVar(&f.AnySource, "any-source", false, "also move messages that failed in another topic")
+	cmd.Flags().BoolVar(&f.AnySource, "any-source", false, "also move messages that failed in another topic, to all groups of --topic")
+	cmd.Flags().BoolVar(&f.AllGroups, "all-groups", false, "publish to all groups of --topic, without checking that any gets the messages")
+	cmd.Flags().DurationVar(&f.Window, "window", inspect.DefaultWindow, "window of the consumers' inboxes, for a warning about older messages")
 	cmd.Flags().BoolVar(&f.DryRun, "dry-run", false, "only list the messages that would be moved; see 'onceline dead-letters --help'")
 	return cmd
 }
@@ -159,7 +166,7 @@ func (f *deadLetterFlags) register(cmd *cobra.Command) {
 	flags.StringVar(&f.deadLetter, "dead-letter", "", "dead-letter topic; its group "+broker.DeadLetterGroup+" is read")
 	flags.StringVar(&f.From.Subscription, "subscription", "", "native name of the dead-letter subscription, in place of --dead-letter")
 	flags.StringArrayVar(&f.Filter.IDs, "id", nil, "select the messages with this `ID`; repeatable")
-	flags.StringVar(&f.Filter.Reason, "reason", "", "select the messages whose reason contains this `text`")
+	flags.StringVar(&f.Reason, "reason", "", "select the messages whose reason contains this `text`, or has it as its title in the console")
 	flags.StringVar(&f.sourceTopic, "source-topic", "", "select the messages that failed in this `topic`")
 	flags.StringVar(&f.since, "since", "", "select the messages that failed at or after this `time` (UTC unless it has a zone), or this long ago")
 	flags.StringVar(&f.before, "before", "", "select the messages that failed before this `time`, or this long ago")
@@ -188,14 +195,16 @@ func (f *deadLetterFlags) parse(cmd *cobra.Command) error {
 	case f.Limit < 0:
 		return errors.New("dead-letters: --limit must not be negative")
 	case f.ids == "position":
-		return errors.New("dead-letters: --ids position is not supported; use 'onceline redrive'")
+		return errors.New("dead-letters: --ids position is not supported; a redrive gives an ID to each message without one")
 	}
 	f.Filter.Since, f.Filter.Before, f.ID = since, before, f.ids.Func(f.url)
 	if f.deadLetter != "" {
 		f.From = broker.Entity{DeadLetter: f.deadLetter}.DeadLetters()
 	}
-	if f.sourceTopic != "" {
-		f.Filter.Match = func(m *broker.DeadLetteredMessage) bool { return m.SourceTopic == f.sourceTopic }
+	if hasTitle := console.TitleMatcher(f.Reason); f.sourceTopic != "" || f.Reason != "" {
+		f.Filter.Match = func(m *broker.DeadLetteredMessage) bool {
+			return (f.sourceTopic == "" || m.SourceTopic == f.sourceTopic) && (strings.Contains(m.Reason, f.Reason) || hasTitle(m.Reason))
+		}
 	}
 	return nil
 }

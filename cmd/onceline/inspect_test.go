@@ -136,7 +136,7 @@ func TestInspectionRejectsWrongCommandLines(t *testing.T) {
 			redriveDead + " --id=":                        "--id is empty",
 			redriveDead + " --topic dead":                 "the same",
 			redriveDead + " --topic=":                     "--topic is missing",
-			redriveDead + " --ids position":               "onceline redrive",
+			redriveDead + " --ids position":               "not supported",
 			listDead + " --since yesterday":               "takes a time",
 			listDead + " --since 1h --before 2h":          "earlier than",
 			listDead + " --limit -1":                      "negative",
@@ -180,7 +180,7 @@ func TestRedriveLeavesOtherTopicsOfASharedDeadLetterTopic(t *testing.T) {
 		// A topic that doesn't use this dead-letter topic gets every message.
 		const retry = "sub --url URL --topic retry --group billing --ensure"
 		s.run(0, "", retry)
-		s.run(0, "", redrive+"retry", "moved 1 (1 stored", "failed in payments are moved to retry")
+		s.run(0, "", redrive+"retry", "moved 1 of 1", "every group of retry gets 1 message")
 		s.wantIDs(retry, "p")
 	})
 }

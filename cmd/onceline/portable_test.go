@@ -63,7 +63,7 @@ func TestSameCommandsOnEveryBroker(t *testing.T) {
 			s.run(0, `{"id": "1", "body": "x", "content_type": "text/plain", "subject": "paid", "headers": [{"key": "event", "value": "e-7"}]}`, "pub --url URL --topic shop.orders --json")
 			for range 2 { // the second time, the dead-lettered message is a copy already
 				s.run(0, "", billing+one+" --json --settle dead-letter", `"id":"1"`, `"topic":"shop.orders"`, `"content_type":"text/plain"`, `"subject":"paid"`)
-				s.run(0, "", "redrive --url URL --dead-letter shop.orders.dead --topic shop.orders"+one, "moved 1 (", " 0 duplicate")
+				s.run(0, "", "redrive --url URL --dead-letter shop.orders.dead --topic shop.orders"+one, "moved 1 of")
 			}
 			s.run(0, "", "bridge --from URL --from-topic shop.orders --group billing --to URL --topic shop.copies --copies --ids header:event --drain"+one, "moved 1 (")
 			got := s.run(0, "", "sub --url URL --topic shop.copies --group audit --json"+one, `"id":"e-7"`, `"content_type":"text/plain"`)
@@ -147,8 +147,8 @@ func TestRedriveReportsWrongFlagsAndBrokerErrors(t *testing.T) {
 			defer close(done)
 			onceline(s.Context(), strings.Fields(strings.ReplaceAll(sub, "URL", s.url))...)
 		}()
-		s.run(report.ExitDifference, "", redrive+" --subscription dead/dead-letters", "moved 1 (", "1 dead-lettered again")
+		s.run(report.ExitDifference, "", redrive+" --subscription dead/dead-letters", "moved 1 of", "1 dead-lettered again")
 		<-done
-		s.run(0, "", redrive+" --dead-letter dead", "moved 1 (1 stored", "0 dead-lettered again")
+		s.run(0, "", redrive+" --dead-letter dead", "moved 1 of 1 message", "deprecated")
 	})
 }

@@ -54,7 +54,8 @@ A body that is an object or an array is sent as JSON. Use body_base64 and value_
 binary data. The fields content_type, content_encoding, correlation_id, reply_to and subject set
 the standard properties, as do headers of those names with hyphens. not_before delays a message.
 A dead-lettered message is sent as a deliberate copy, so that its original topic does not drop
-it as a duplicate.
+it as a duplicate. Each correction is a new copy, and all groups get it. The dead-letter headers
+are removed if source_topic is --topic.
 
 Consumer groups get only what is published after they were created on most brokers, so run
 "onceline sub --group GROUP --ensure" first. If pub must create their topic, add --fan-out.
@@ -122,7 +123,7 @@ func (f *pubFlags) run(ctx context.Context, bodies []string, stdin io.Reader, st
 		f.idPrefix = newPrefix()
 		fmt.Fprintf(stderr, "IDs begin with %s; to resend this input with the same IDs, add --id-prefix %s\n", f.idPrefix, f.idPrefix)
 	}
-	in := messages.Input{JSON: f.json, Raw: f.raw, Encoding: f.encoding, IDPrefix: f.idPrefix}
+	in := messages.Input{JSON: f.json, Raw: f.raw, Encoding: f.encoding, Topic: f.topic, IDPrefix: f.idPrefix}
 	bad := f.publish(ctx, p, in.Read(bodies, stdin), headers, out)
 	// Close waits for the receipts, each of which has its own timeout.
 	end, done := context.WithTimeout(context.WithoutCancel(ctx), f.timeout+5*time.Second)

@@ -19,7 +19,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sns"
 	"github.com/aws/aws-sdk-go-v2/service/sqs"
 	sqstypes "github.com/aws/aws-sdk-go-v2/service/sqs/types"
-	"github.com/nats-io/nats.go"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -71,13 +70,16 @@ func TestEntitySettings(t *testing.T) {
 			recordLines(t, name, lines)
 			path := fixtures(t, name)[0]
 			for _, line := range readLines(t, path) {
-				if !slices.Contains(lines, line) {
+				if !slices.Contains(lines, line) && !slices.Contains(lines, laterSettings.Replace(line)) {
 					t.Errorf("this setting of %s changed; see docs/reference/compatibility.md: %s", path, line)
 				}
 			}
 		})
 	}
 }
+
+// laterSettings has the changes that compatibility.md lists as new versions of an entity.
+var laterSettings = strings.NewReplacer("dead-letters DeadLetteringOnMessageExpiration = false", "dead-letters DeadLetteringOnMessageExpiration = true")
 
 // settings collects the settings of entities, one per line.
 type settings struct {

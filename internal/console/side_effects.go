@@ -17,15 +17,15 @@ func (b Broker) sideEffects() sideEffects {
 	switch strings.ToLower(b.Scheme) {
 	case "rabbitmq", "rabbitmq+tls", "amqp", "amqps":
 		return sideEffects{
-			Scan: "On a quorum queue, a scan publishes every message that it reads to the end of the queue, and acks the original. " +
-				"This restarts the message's delivery count and TTL, and can change the order. A crash can leave duplicates.",
-			Removal: "This also affects other dead letters. A quorum queue gets a new copy of each one that is read, in place of the original. " +
-				"A stream gets copies of the earlier ones, which its other groups receive too.",
+			Scan: "On a quorum queue before RabbitMQ 4.3, a scan publishes every message that it reads to the end of the queue, and acks the original. " +
+				"This restarts the message's delivery count and TTL. A crash can leave duplicates.",
+			Removal: "This also affects other dead letters. Before RabbitMQ 4.3, a quorum queue gets a new copy of each one, in place of the original. " +
+				"A stream can get copies too, which its other groups receive.",
 		}
 	case "kafka":
 		return sideEffects{
-			Removal: "Kafka can't delete a single record, so the selected messages stay in the log until its retention ends. " +
-				"If an unselected message precedes one of them, all other messages of that partition are appended again. " +
+			Removal: "Kafka can't delete a single record. " +
+				"If an unselected message precedes a selected one, all other messages of that partition are appended again. " +
 				"Other groups of this topic receive these copies, so do this only on a dead-letter topic.",
 		}
 	}

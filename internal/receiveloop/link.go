@@ -25,3 +25,7 @@ func Provides(of interface{ As(target any) bool }, target any) (ok bool) {
 	defer func() { ok = recover() == nil && ok }()
 	return of.As(target)
 }
+
+// ForOtherGroup is a target for the As method of a delivery, which sets it to true if the delivery
+// is a redriven copy that is addressed to another group.
+type ForOtherGroup bool

@@ -219,6 +219,7 @@ func (s *Server) expireOrDeadLetterLocked(q *queue, m *message, now int64) bool 
 	dead.visibleAt = now
 	if dlq.fifo {
 		dead.enqueuedAt, dead.sentAt = now, now // SQS-F-35
+		dead.dedup = m.id                       // SQS-F-740
 	}
 	dlq.applyTimeouts(now)
 	dlq.add(&dead, now)

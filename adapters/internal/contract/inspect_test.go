@@ -28,11 +28,15 @@ var inspectionModes = []inspectionMode{
 	{mode: mode{name: "sqs-standard", emulator: "sqs", unordered: true}, backlog: true, scans: true, lists: true},
 	{mode: mode{name: "sqs-fifo", emulator: "sqs"}, backlog: true, scans: true, lists: true},
 	{mode: mode{name: "sns", emulator: "sqs", query: "fanout=sns", unordered: true}, backlog: true, scans: true, lists: true},
+	{mode: mode{name: "sns-fifo", emulator: "sqs", query: "fanout=sns"}, backlog: true, scans: true, lists: true},
+	{mode: mode{name: "pubsub-ordered", emulator: "pubsub"}, scans: true, lists: true},
 	{mode: mode{name: "pubsub", emulator: "pubsub", unordered: true}, scans: true, lists: true},
 	{mode: mode{name: "servicebus", emulator: "servicebus", unordered: true}, backlog: true, scans: true, lists: true},
 	{mode: mode{name: "servicebus-sessions", emulator: "servicebus"}, backlog: true, scans: true, lists: true},
 
 	{mode: mode{name: "rabbitmq", emulator: "rabbitmq", unordered: true}, backlog: true, scans: true},
+	{mode: mode{name: "rabbitmq-3", emulator: "rabbitmq", oldRabbitMQ: true, unordered: true}, backlog: true, scans: true},
+	{mode: mode{name: "rabbitmq-ordered", emulator: "rabbitmq"}, backlog: true, scans: true},
 	{mode: mode{name: "rabbitmq-classic", emulator: "rabbitmq", query: "queue=classic", unordered: true}, backlog: true, scans: true},
 	{mode: mode{name: "rabbitmq-stream", emulator: "rabbitmq", query: "queue=stream&stream-port=PORT"}, backlog: true, scans: true, replays: true},
 

@@ -37,6 +37,7 @@ import (
 	"github.com/onceline/onceline/localstack"
 	"github.com/onceline/onceline/localstack/fault"
 	"github.com/onceline/onceline/localstack/memnet"
+	localrabbit "github.com/onceline/onceline/localstack/rabbitmq"
 )
 
 // mode is one way to publish.
@@ -45,6 +46,7 @@ type mode struct {
 	query          string // added to the URL
 	options        []broker.PublisherOption
 	shareGroups    bool // Kafka's groups are share groups
+	oldRabbitMQ    bool // the emulator has release 3.10
 	unordered      bool // the entity keeps no order
 	middleware     bool // the application can inspect requests
 	merges         bool // concurrent calls share requests that middleware sees
@@ -110,7 +112,11 @@ func startBroker(t *testing.T, m mode) *rig {
 		r.memory = memory.New()
 		t.Cleanup(func() { r.memory.Close() })
 	} else {
-		stack, err := localstack.StartOn(t.Context(), &r.network, m.emulator)
+		o := localstack.Options{Network: &r.network, Ports: map[string][]int{m.emulator: {0}}}
+		if m.oldRabbitMQ {
+			o.RabbitMQ = append(o.RabbitMQ, localrabbit.WithRelease(localrabbit.V3))
+		}
+		stack, err := localstack.StartWith(t.Context(), o)
 		if err != nil {
 			t.Fatal(err)
 		}

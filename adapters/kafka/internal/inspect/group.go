@@ -23,6 +23,8 @@ type Group struct {
 	share bool
 	parts map[int32]position
 	isNew bool // the group has no offset for the topic
+
+	deadLetters bool
 }
 
 // position is a group's position in one partition.
@@ -39,12 +41,15 @@ type position struct {
 }
 
 // Options are the connection's settings. kafka.Options documents them.
-type Options struct{ Share, Uncommitted bool }
+type Options struct {
+	Share, Uncommitted bool
+	DeadLetters        bool // the group is its topic's dead-letter group
+}
 
 // Open looks up a group's position. If the group has offsets, its own type takes precedence
 // over o.Share.
 func Open(ctx context.Context, c *client.Cluster, s client.Subscription, o Options) (*Group, error) {
-	g := &Group{topicLog: topicLog{c, s.Topic, o.Uncommitted}, sub: s, share: o.Share}
+	g := &Group{topicLog: topicLog{c, s.Topic, o.Uncommitted}, sub: s, share: o.Share, deadLetters: o.DeadLetters}
 	if err := g.load(ctx); err != nil {
 		return nil, g.wrap(err, "look up the offsets of")
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/onceline/onceline/adapters/kafka/internal/client"
+	"github.com/onceline/onceline/broker"
 )
 
 // Subscriptions holds a set of group names for each topic.
@@ -24,6 +25,9 @@ func (s Subscriptions) Add(topic, group string) {
 
 // List returns the topics that the credentials may describe, without Kafka's internal ones. A
 // group belongs to a topic if it has offsets for it, or a member that subscribes to it.
+//
+// If the credentials may not describe some groups, List returns the others, and an error for which
+// client.Denied is true.
 func List(ctx context.Context, c *client.Cluster) (Subscriptions, error) {
 	metadata, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c.Client)
 	if err != nil {
@@ -40,44 +44,48 @@ func List(ctx context.Context, c *client.Cluster) (Subscriptions, error) {
 		return nil, err
 	}
 	var consumers, shares []string
-	active := map[string][]string{} // group names by group type
 	for name, g := range groups {
 		if g.GroupType == shareType {
 			shares = append(shares, name)
 		} else {
 			consumers = append(consumers, name)
 		}
+	}
+	var denied, failed error
+	note := func(name string, err error) {
+		switch {
+		case client.Denied(err):
+			denied = err
+			delete(groups, name)
+		case !errors.Is(err, kerr.GroupIDNotFound): // deleted since it was listed
+			failed = cmp.Or(failed, err)
+		}
+	}
+	s.addOffsets(ctx, c.Admin, consumers, shares, note)
+	active := map[string][]string{} // group names by group type
+	for name, g := range groups {
 		if kind := cmp.Or(g.GroupType, "classic"); hasMembers(g) {
 			active[kind] = append(active[kind], name)
 		}
 	}
-	return s, errors.Join(s.addOffsets(ctx, c.Admin, consumers, shares), s.addMembers(ctx, c.Admin, active))
+	return s, cmp.Or(failed, s.addMembers(ctx, c.Admin, active), denied)
 }
 
-// addOffsets adds the topics for which the groups have offsets.
-func (s Subscriptions) addOffsets(ctx context.Context, admin *kadm.Client, consumers, shares []string) (failed error) {
-	note := func(err error) {
-		if failed == nil && !errors.Is(err, kerr.GroupIDNotFound) { // deleted since it was listed
-			failed = err
-		}
-	}
+// addOffsets adds the topics for which the groups have offsets. It passes each group's result to note.
+func (s Subscriptions) addOffsets(ctx context.Context, admin *kadm.Client, consumers, shares []string, note func(group string, err error)) {
 	for name, g := range admin.FetchManyOffsets(ctx, consumers...) {
-		note(g.Err)
+		note(name, g.Err)
 		for topic := range g.Fetched {
 			s.Add(topic, name)
 		}
 	}
-	if len(shares) > 0 {
-		groups, err := admin.DescribeShareGroupOffsets(ctx, shares...)
-		note(err)
-		for name, g := range groups {
-			note(g.Err)
-			for topic := range g.Offsets {
-				s.Add(topic, name)
-			}
+	for _, name := range shares { // one at a time, because one denial fails kadm's whole call
+		groups, err := admin.DescribeShareGroupOffsets(ctx, name)
+		note(name, cmp.Or(err, groups[name].Err))
+		for topic := range groups[name].Offsets {
+			s.Add(topic, name)
 		}
 	}
-	return failed
 }
 
 // addMembers adds the topics that the groups' members subscribe to. That finds a group that is
@@ -109,4 +117,19 @@ func (s Subscriptions) addMembers(ctx context.Context, admin *kadm.Client, group
 		}
 	}
 	return nil
+}
+
+// CheckGroupExists returns ErrNotFound unless the cluster has the named group.
+func CheckGroupExists(ctx context.Context, c *client.Cluster, name string) error {
+	groups, err := c.Admin.ListGroups(ctx)
+	if _, listed := groups[name]; listed {
+		return nil
+	}
+	if err == nil { // the list omits the groups that the credentials may not describe
+		_, err = c.Admin.FetchOffsets(ctx, name)
+	}
+	if err == nil || errors.Is(err, kerr.GroupIDNotFound) {
+		return broker.Errorf(broker.ErrNotFound, nil, "group %s has no members and no offsets", name)
+	}
+	return client.Wrap(c.Renewable(err), "look up group %s", name)
 }

@@ -1,5 +1,5 @@
 // Package inspect implements backlogs, dead-letter scans, replays and the list of groups. It
-// reads partitions directly and never joins a group, so it causes no rebalance and no delivery.
+// reads partitions directly and never joins the inspected group, so it causes no rebalance and no delivery.
 package inspect
 
 import (
@@ -122,17 +122,24 @@ func (l *topicLog) fetch(ctx context.Context, partition int32, from, to int64, m
 	return c, err
 }
 
+// fetchWait is how long the broker may take over a fetch. It responds at once if it has the
+// records on disk. Before 3.8, this also limits a read from tiered storage (KAF-F-741).
+const fetchWait = 4 * time.Second
+
 func (l *topicLog) fetchFrom(ctx context.Context, leader, partition int32, from int64, maxBytes int32) (chunk, error) {
 	p := kmsg.NewFetchRequestTopicPartition()
 	p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, from, maxBytes
 	req := kmsg.NewPtrFetchRequest()
-	req.MaxBytes = maxBytes
+	req.MaxBytes, req.MinBytes, req.MaxWaitMillis = maxBytes, 1, int32(fetchWait.Milliseconds())
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: l.topic.Name, TopicID: l.topic.ID, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
 	opts := kgo.ProcessFetchPartitionOpts{Topic: l.topic.Name, Partition: partition, Offset: from}
 	if !l.uncommitted {
 		req.IsolationLevel, opts.IsolationLevel = 1, kgo.ReadCommitted()
 	}
 	kresp, err := l.cluster.Client.Broker(int(leader)).RetriableRequest(ctx, req)
+	for err == nil && isThrottled(kresp.(*kmsg.FetchResponse)) { // franz-go waits before the next request
+		kresp, err = l.cluster.Client.Broker(int(leader)).RetriableRequest(ctx, req)
+	}
 	if err != nil {
 		if ctx.Err() == nil && client.KindOf(err, nil) == nil { // another broker may lead the partition by now
 			err = errors.Join(kerr.BrokerNotAvailable, err)
@@ -156,6 +163,11 @@ func (l *topicLog) fetchFrom(ctx context.Context, leader, partition int32, from 
 		return chunk{}, fetched.Err
 	}
 	return chunk{}, kerr.OffsetNotAvailable // a new leader's high watermark can lag
+}
+
+// isThrottled reports whether a quota has emptied a response (KAF-F-741).
+func isThrottled(resp *kmsg.FetchResponse) bool {
+	return resp.ThrottleMillis > 0 && len(resp.Topics) == 0
 }
 
 // maxExpansion bounds the decompressed size of a fetch, as a multiple of its requested size.
@@ -183,6 +195,8 @@ func (d *limitedDecompressor) Decompress(src []byte, codec kgo.CompressionCodecT
 // sampleBytes is how much of a partition countRecords reads.
 const sampleBytes = 128 << 10
 
+const sampleTimeout = 5 * time.Second
+
 // tally describes the records in a range of offsets.
 type tally struct {
 	records   int64
@@ -193,11 +207,13 @@ type tally struct {
 // countRecords counts the records in a range of a partition. Transaction markers, aborted
 // records and compacted records have offsets too, so the size of the range is only an upper
 // bound. countRecords therefore reads the first sampleBytes of the range, and estimates the
-// rest. Without the permission to read, the whole count is an estimate.
+// rest. If the records can't be read within sampleTimeout, the whole count is an estimate.
 func (l *topicLog) countRecords(ctx context.Context, partition int32, from, to int64) (t tally, _ error) {
+	sampling, cancel := context.WithTimeout(ctx, sampleTimeout)
+	defer cancel()
 	for read := 0; from < to && (read < sampleBytes || t.records == 0 && read < 64*sampleBytes); {
-		c, err := l.fetch(ctx, partition, from, to, sampleBytes)
-		if client.Denied(err) {
+		c, err := l.fetch(sampling, partition, from, to, sampleBytes)
+		if err != nil && ctx.Err() == nil {
 			break
 		} else if err != nil {
 			return t, err

@@ -3,26 +3,23 @@ package inspect
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/onceline/onceline/adapters/internal/grace"
+	"github.com/onceline/onceline/adapters/internal/logscan"
 	"github.com/onceline/onceline/adapters/kafka/internal/client"
 	"github.com/onceline/onceline/adapters/kafka/internal/producer"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/grace"
 )
-
-// Kafka can't delete a single record, so a removal moves the group's offset
-// past it. That would also skip any earlier records that are to be kept. In
-// that case all kept records are first appended to their partition again,
-// including those after the removed record, so that their order stays the same.
-// The offset moves past a kept record only after its copy is stored, so a crash
-// leaves duplicates at worst.
 
 const removing = "remove dead letters from"
 
@@ -30,17 +27,11 @@ const removing = "remove dead letters from"
 type remover struct {
 	*Group
 	batchMax        int32
-	keepsTimestamps bool        // the topic stores any old timestamp unchanged
-	producer        *kgo.Client // nil until a record is copied
-}
-
-// removal is the progress of a remover in one partition.
-type removal struct {
-	partition int32
-	stored    int64 // the group's offset at the broker, or -1
-	start     int64 // the first offset that is neither removed nor copied
-	keeps     bool  // a kept record at or after start has been visited
-	copies    bool  // all further kept records are copied
+	keepsTimestamps bool         // the topic stores any old timestamp unchanged
+	producer        *kgo.Client  // nil until a record is copied
+	lock            *removalLock // nil in a dry run, or without the permission
+	otherGroup      string       // another group that reads the topic, if one is known
+	listErr         error        // why the other groups are not all known
 }
 
 // newRemover checks that records can be removed, before a redrive publishes any of them.
@@ -66,64 +57,89 @@ func (g *Group) newRemover(ctx context.Context) (*remover, error) {
 	}
 	batchMax, _ := strconv.Atoi(value(producer.MaxBytesConfig))
 	maxAge := cmp.Or(value("message.timestamp.before.max.ms"), value("message.timestamp.difference.max.ms"))
-	return &remover{
+	r := &remover{
 		Group: g, batchMax: int32(min(max(cmp.Or(batchMax, 1<<20+producer.DeadLetterOverhead), 512), producer.MaxBatch)),
 		keepsTimestamps: value("message.timestamp.type") == "CreateTime" && maxAge == strconv.FormatInt(math.MaxInt64, 10),
-	}, nil
+	}
+	r.otherGroup, r.listErr = g.findOtherGroup(ctx)
+	return r, nil
 }
 
-// apply removes each record of a batch whose entry in remove is true. next is
-// the offset after the batch.
-func (r *remover) apply(ctx context.Context, p *removal, records []*kgo.Record, remove []bool, next int64) error {
-	ctx, cancel := grace.Extend(ctx)
-	defer cancel()
-	var kept []*kgo.Record
-	keptEarlier, copiedEarlier := p.keeps, p.copies
-	for i, rec := range records {
-		if remove[i] {
-			p.copies = p.copies || p.keeps
-		} else {
-			kept, p.keeps = append(kept, rec), true
+func (g *Group) findOtherGroup(ctx context.Context) (string, error) {
+	topics, err := List(ctx, g.cluster)
+	for name := range topics[g.topic.Name] {
+		if name != g.sub.Group {
+			return name, nil
 		}
 	}
-	switch {
-	case !p.copies && keptEarlier, !p.copies && len(records) > 0 && !remove[0]:
-		return nil
-	case !p.copies && len(kept) > 0:
-		return r.advance(ctx, p, nil, kept[0].Offset)
-	case p.copies && !copiedEarlier && keptEarlier:
-		// Copy the kept records of earlier batches first. They are read again
-		// instead of being held, so that memory use doesn't grow with the
-		// partition.
-		err := r.eachBatch(ctx, p.partition, p.start, records[0].Offset, func(earlier []*kgo.Record, next int64) error {
-			return r.advance(ctx, p, earlier, next)
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return r.advance(ctx, p, kept, next)
+	return "", err
 }
 
-// advance appends copies of the kept records to their partition, and then moves
-// the group's offset to the given offset.
-func (r *remover) advance(ctx context.Context, p *removal, kept []*kgo.Record, to int64) error {
-	offsets, err := r.storedOffsets(ctx, r.share)
-	if err != nil {
-		return r.wrap(err, removing)
+// CheckCopy implements logscan.Log.
+func (p *partitionScan) CheckCopy(_ context.Context, unmarked bool) error {
+	switch other, err := p.remover.otherGroup, p.remover.listErr; {
+	case unmarked && (!p.deadLetters || other != "" || err != nil):
+		return fmt.Errorf("%s %s: %w", removing, p.sub.Name(), logscan.ErrLiveTopic)
+	case other != "":
+		p.cluster.WarnOnce("copy "+p.sub.Name(), broker.Errorf(broker.ErrConflict, nil,
+			"%s %s: the messages that stay are published again, so group %s gets them twice", removing, p.sub.Name(), other))
 	}
-	if o, ok := offsets[p.partition]; ok && o.at != p.stored && o.at != p.start {
-		return broker.Errorf(broker.ErrConflict, nil, "%s %s: another client moved the group's offset in partition %d; retry after it has finished",
-			removing, r.sub.Name(), p.partition)
+	return nil
+}
+
+// Advance implements logscan.Log.
+func (p *partitionScan) Advance(ctx context.Context, kept []*kgo.Record, to uint64) error {
+	if err := p.remover.lock.renew(ctx); err != nil {
+		return p.wrap(err, "keep the lock to "+removing)
 	}
-	if err := r.appendCopies(ctx, kept); err != nil {
-		return client.Wrap(err, "%s %s: republish the messages that are to stay", removing, r.sub.Name())
-	}
-	if err := r.setOffsets(ctx, map[int32]int64{p.partition: to}, removing); err != nil {
+	if err := p.checkOffset(ctx, broker.ErrConflict); err != nil {
 		return err
 	}
-	p.stored, p.start = to, to
+	if err := p.remover.appendCopies(ctx, kept); err != nil {
+		return client.Wrap(err, "%s %s: republish the messages that are to stay", removing, p.sub.Name())
+	}
+	if err := p.setOffsets(ctx, map[int32]int64{p.id: int64(to)}, removing); err != nil {
+		return err
+	}
+	p.stored, p.start = int64(to), int64(to)
 	return nil
+}
+
+// checkOffset returns an error of the given kind if another client has moved the group's offset.
+func (p *partitionScan) checkOffset(ctx context.Context, kind error) error {
+	offsets, err := p.storedOffsets(ctx, p.share)
+	if err != nil {
+		return p.wrap(err, scanning)
+	}
+	if o, ok := offsets[p.id]; ok && o.at != p.stored && o.at != p.start {
+		return broker.Errorf(kind, nil, "%s %s: another client moved the group's offset in partition %d; retry after it has finished", scanning, p.sub.Name(), p.id)
+	}
+	return nil
+}
+
+// truncate deletes the records that the scan has moved the offset past. Otherwise they would be
+// dead letters again when the offset expires (KAF-F-37, KAF-F-451). It warns if it can't.
+func (p *partitionScan) truncate(ctx context.Context) {
+	ctx, cancel := grace.Extend(ctx)
+	defer cancel()
+	other, err := p.remover.otherGroup, p.remover.listErr
+	switch {
+	case !p.deadLetters || p.unmarked:
+		err = errors.New("this may not be a dead-letter topic")
+	case other != "":
+		err = fmt.Errorf("group %s reads the topic too", other)
+	case err == nil:
+		var offsets kadm.Offsets
+		offsets.AddOffset(p.topic.Name, p.id, p.start, -1)
+		err = retry(ctx, func() error {
+			resp, err := p.cluster.Admin.DeleteRecords(ctx, offsets)
+			return cmp.Or(err, resp.Error())
+		})
+	}
+	if err != nil {
+		p.cluster.WarnOnce("truncate "+p.sub.Name(), broker.Errorf(broker.ErrUnsupported, err,
+			"%s %s: the removed messages can come back when the group's offsets expire, by default in 7 days, because their records were not deleted", removing, p.sub.Name()))
+	}
 }
 
 func (r *remover) appendCopies(ctx context.Context, records []*kgo.Record) (err error) {

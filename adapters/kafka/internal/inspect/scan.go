@@ -3,20 +3,23 @@ package inspect
 import (
 	"context"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/onceline/onceline/adapters/internal/logscan"
 	"github.com/onceline/onceline/adapters/kafka/internal/client"
 	"github.com/onceline/onceline/adapters/kafka/internal/record"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
+	"github.com/onceline/onceline/internal/redrive"
 )
 
 const (
-	scanBytes = 1 << 20 // the size of a scan's fetches
-	scanBatch = 500     // the most messages per call of Visit
+	scanBytes = 256 << 10 // the size of a scan's fetches, which a low quota must admit
+	scanBatch = 500       // the most messages per call of Visit
 
 	// transactionWait is how long a scan waits for open transactions to end.
 	transactionWait = 2 * time.Second
@@ -25,14 +28,22 @@ const (
 )
 
 // Scan implements [broker.ScanDeadLetters].
-func (g *Group) Scan(ctx context.Context, scan broker.DeadLetterScan) error {
+func (g *Group) Scan(ctx context.Context, scan broker.DeadLetterScan) (err error) {
 	var r *remover
-	if scan.Removes {
-		var err error
+	if scan.Removes || redrive.RemovalOf(ctx).DryRun {
 		if r, err = g.newRemover(ctx); err != nil {
 			return err
 		}
 		defer r.close()
+	}
+	if scan.Removes {
+		if r.lock, err = g.lockRemovals(ctx); err != nil {
+			return err
+		}
+		defer r.lock.release(ctx)
+		if err := g.load(ctx); err != nil { // the lock's last holder may have moved the offsets
+			return g.wrap(err, removing)
+		}
 	}
 	if err := g.awaitTransactions(ctx); err != nil {
 		return g.wrap(err, scanning)
@@ -44,7 +55,12 @@ func (g *Group) Scan(ctx context.Context, scan broker.DeadLetterScan) error {
 			g.cluster.Warn(&g.cluster.Monitor, broker.Errorf(broker.ErrUnsupported, nil,
 				"%s %s: the scan includes up to %d messages of partition %d that are already acked, because Kafka doesn't report which they are", scanning, g.sub.Name(), p.settled, id))
 		}
-		if err := g.scanPartition(ctx, id, scan, r); err != nil {
+		part := &partitionScan{Group: g, position: p, id: id, remover: r}
+		err := logscan.Run(ctx, part, uint64(p.start), uint64(p.stable), scan)
+		if part.start > p.start {
+			part.truncate(ctx)
+		}
+		if err != nil {
 			return err
 		}
 		if p.stable < p.end {
@@ -74,54 +90,43 @@ func (g *Group) awaitTransactions(ctx context.Context) error {
 	return nil
 }
 
-// scanPartition visits the unsettled records of a partition. r is nil if the scan only reads.
-func (g *Group) scanPartition(ctx context.Context, id int32, scan broker.DeadLetterScan, r *remover) error {
-	p := g.parts[id]
-	progress := removal{partition: id, stored: p.stored, start: p.start}
-	return g.eachBatch(ctx, id, p.start, p.stable, func(records []*kgo.Record, next int64) error {
-		batch, remove := make([]broker.DeadLetteredMessage, len(records)), make([]bool, len(records))
-		for i, rec := range records {
-			batch[i] = deadLetteredMessage(rec)
-		}
-		var visitErr error
-		if len(batch) > 0 {
-			visitErr = scan.Visit(batch, remove)
-		}
-		if r != nil {
-			if err := r.apply(ctx, &progress, records, remove, next); err != nil {
-				return err
-			}
-		}
-		return visitErr
-	})
+// partitionScan is the scan of one partition. It implements logscan.Log.
+type partitionScan struct {
+	*Group
+	position
+	id       int32
+	remover  *remover // nil in a listing
+	unmarked bool     // a record had no dead-letter headers
 }
 
-// eachBatch passes the records in a range of offsets to f, with the offset after each batch.
-// A batch is empty if its offsets have no records.
-func (g *Group) eachBatch(ctx context.Context, id int32, from, to int64, f func(records []*kgo.Record, next int64) error) error {
+// Read implements logscan.Log.
+func (p *partitionScan) Read(ctx context.Context, first, end uint64, f func(records []*kgo.Record, next uint64) error) (err error) {
 	var c chunk
-	for from < to {
-		err := context.Cause(ctx)
-		if err == nil && len(c.records) == 0 {
-			c, err = g.fetch(ctx, id, from, to, scanBytes)
+	for from, to := int64(first), int64(end); from < to; {
+		if len(c.records) == 0 {
+			if c, err = p.fetch(ctx, p.id, from, to, scanBytes); err != nil {
+				return p.wrap(err, scanning)
+			}
 		}
-		if err != nil {
-			return g.wrap(err, scanning)
+		if c.bytes == 0 { // the records were deleted, possibly by a removal that has copied them
+			if err := p.checkOffset(ctx, broker.ErrIncomplete); err != nil {
+				return err
+			}
 		}
 		batch := c.records[:min(scanBatch, len(c.records))]
 		if c.records, from = c.records[len(batch):], c.next; len(c.records) > 0 {
 			from = c.records[0].Offset
 		}
-		if err := f(batch, from); err != nil {
+		if err := f(batch, uint64(from)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// deadLetteredMessage decodes a record into memory of its own, so that keeping the message
-// doesn't keep the whole fetch.
-func deadLetteredMessage(rec *kgo.Record) broker.DeadLetteredMessage {
+// Describe implements logscan.Log. It decodes a record into memory of its own, so that keeping
+// the message doesn't keep the whole fetch.
+func (p *partitionScan) Describe(rec *kgo.Record) broker.DeadLetteredMessage {
 	plain := *rec
 	plain.Value = slices.Clone(rec.Value)
 	plain.Headers, plain.Timestamp = splitFailedAt(rec)
@@ -129,5 +134,7 @@ func deadLetteredMessage(rec *kgo.Record) broker.DeadLetteredMessage {
 	if topic, _, ok := strings.Cut(m.Headers.Get(driver.HeaderSource), "/"); ok && client.CheckTopic(topic) == nil {
 		m.SourceTopic = topic
 	}
+	m.Position = broker.Position{Partition: strconv.Itoa(int(p.id)), Offset: uint64(rec.Offset)}
+	p.unmarked = p.unmarked || !logscan.IsMarked(&m)
 	return m
 }

@@ -14,7 +14,7 @@ import (
 // fetch takes the scan's next batch. The batch is empty only if the queue has no ready message.
 func (s *queueScan) fetch(ctx context.Context) (batch []amqp.Delivery, err error) {
 	var ready int
-	if s.consumes && !s.copies {
+	if s.consumes && !s.quorum {
 		var q amqp.Queue
 		q, err = s.c.stat(ctx, s.entity.Subscription)
 		ready = q.Messages
@@ -113,7 +113,7 @@ func (s *queueScan) copyToEnd(ctx context.Context, originals []*amqp.Delivery) (
 			tags = append(tags, d.DeliveryTag)
 		} else if err == nil {
 			kind, cause := f.copyError(i)
-			err = broker.Errorf(kind, cause, "the copy of %q is not confirmed, so the message is requeued, which may count towards the queue's delivery limit", d.MessageId)
+			err = broker.Errorf(kind, cause, "the copy of %q is not confirmed, so the message is requeued, which may count towards the queue's delivery limit; if a policy limits the queue's length, raise that limit before you try again", d.MessageId)
 		}
 	}
 	return tags, err

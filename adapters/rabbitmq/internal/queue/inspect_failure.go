@@ -21,6 +21,7 @@ const (
 // failure is the topic in which a message failed, and when. An unknown field is zero.
 type failure struct {
 	topic string
+	route string // the routing key; not recorded, because a copy keeps it
 	at    time.Time
 }
 
@@ -53,15 +54,16 @@ func (c *conn) failureOf(d *amqp.Delivery) (f failure) {
 			if keys, _ := last["routing-keys"].([]any); len(keys) > 0 {
 				to.key = valueText(keys[0])
 			}
-			if to.exchange == "" && passedRetryQueue(deaths) {
+			if to.exchange == "" && (passedRetryQueue(deaths) || d.Headers[headerAttempts] != nil) { // a delayed or redriven copy
 				to.exchange, to.key = originOf(d)
 			}
 			ensured, _ := c.ensuredEntity(queue)
 			f.at, _ = last["time"].(time.Time)
-			f.topic = cmp.Or(ensured.Topic, deriveTopic(queue, to, d))
+			f.topic, f.route = cmp.Or(ensured.Topic, deriveTopic(queue, to, d)), to.key
 			return f
 		}
 	}
+	_, f.route = originOf(d)
 	if at, ok := d.Headers[headerFailedAt].(string); ok {
 		f.at = driver.ParseTime(at)
 	}
@@ -116,7 +118,7 @@ func topicOfGroup(queue string) string {
 // deadLetteredOf returns the message that d carries, with the record of its failure.
 func (c *conn) deadLetteredOf(d *amqp.Delivery, topic string) broker.DeadLetteredMessage {
 	f := c.failureOf(d)
-	m := broker.DeadLetteredMessage{SourceTopic: f.topic, FailedAt: f.at}
+	m := broker.DeadLetteredMessage{SourceTopic: f.topic, SourceRoute: f.route, FailedAt: f.at}
 	decode(&m.Message, d)
 	m.Topic, m.Route = topicOf(d, topic)
 	return m

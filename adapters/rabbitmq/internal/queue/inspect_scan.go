@@ -15,15 +15,21 @@ import (
 	"github.com/onceline/onceline/adapters/rabbitmq/internal/config"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
+	"github.com/onceline/onceline/internal/grace"
+	"github.com/onceline/onceline/internal/redrive"
 	"github.com/onceline/onceline/internal/sleep"
 )
 
 // AMQP can't read a message without taking it. A scan of a classic queue holds the messages
 // until it ends, and then requeues them.
 //
-// On a quorum queue, a requeue counts towards the delivery limit. That limit can't be known,
-// because a policy overrides even x-delivery-limit -1 (RMQ-F-700). So to keep a message, a scan
-// publishes a copy to the end of the queue, waits for the confirm, and acks the original.
+// So does a scan of a quorum queue since 4.3. Before that, a requeue counts towards the delivery
+// limit (RMQ-F-15). That limit can't be known, because a policy overrides even x-delivery-limit -1
+// (RMQ-F-700). So to keep a message, a scan publishes a copy to the end of the queue, waits for the
+// confirm, and acks the original.
+//
+// A requeued message can go to the end of a quorum queue too (RMQ-F-40). To keep the order, a scan
+// that stops early therefore still takes all remaining messages.
 
 const (
 	// headerScan holds the ID of the scan that made a copy, a space, and the time of the copy.
@@ -46,10 +52,11 @@ type queueScan struct {
 	broker.DeadLetterScan
 	c        *conn
 	entity   broker.Entity
+	quorum   bool
 	copies   bool // messages that stay are copied, not held
 	consumes bool // a consumer is safe on this queue; otherwise only basic.get is used
 	// mayRefresh allows a preliminary pass that resets the delivery counts. If the first batch
-	// has a redelivered message, the pass sets refreshes and only replaces each message with a
+	// shows a failed delivery, the pass sets refreshes and only replaces each message with a
 	// copy. The next pass holds the copies during Visit, and a crash then can't take them over
 	// the delivery limit.
 	mayRefresh, refreshes bool
@@ -65,8 +72,17 @@ type queueScan struct {
 	batchSize int
 	consumer  string   // the tag of the consumer that the current batch fills; "" if there is none
 	lateAcks  []uint64 // delivery tags of the first batch, whose acks are postponed; see settle
-	priority  bool     // a message had a priority
-	missed    string   // why messages may have been missed
+	// requeues has the last held delivery of each consumer. One nack for several consumers would
+	// not keep the order.
+	requeues []heldDelivery
+	stopped  error  // why no more messages are visited
+	priority bool   // a message had a priority
+	missed   string // why messages may have been missed
+}
+
+type heldDelivery struct {
+	consumer string
+	tag      uint64
 }
 
 // ScanDeadLetters implements driver.ScanningConn.
@@ -95,28 +111,40 @@ func (c *conn) scanQueue(ctx context.Context, e broker.Entity, scan broker.DeadL
 	if err != nil {
 		return "", err
 	}
-	template := queueScan{DeadLetterScan: scan, c: c, entity: e, copies: c.Kind != config.Classic}
+	template := queueScan{DeadLetterScan: scan, c: c, entity: e, quorum: c.Kind != config.Classic}
 	if d != nil {
 		ordered := d.args[argSingleActive] == true
-		template.copies, template.consumes = !d.classic(), !d.autoDelete && !ordered
+		template.quorum, template.consumes = !d.classic(), !d.autoDelete && !ordered
 		switch limit, limited := integer(d.args[argDeliveryLimit]); {
-		case template.copies && ordered:
+		case template.quorum && ordered:
 			return "", broker.Errorf(broker.ErrUnsupported, nil, "a scan would reorder this quorum queue, which has a single active consumer; read it with a receiver")
-		case template.copies && limited && limit == 0:
+		case template.quorum && limited && limit == 0:
 			return "", broker.Errorf(broker.ErrUnsupported, nil, "the queue's x-delivery-limit is 0, so a crash during a scan would drop messages; use a dead-letter queue with a higher limit")
 		}
 	}
-	if template.copies {
-		if err := c.checkMayCopy(ctx, e.Subscription); err != nil {
+	mayRefresh := false
+	if template.quorum {
+		session, err := c.consume.session(ctx)
+		if err != nil {
 			return "", err
 		}
+		template.copies = !session.atLeast("4.3")
+		if template.copies {
+			takesAll := scan.Removes && redrive.RemovalOf(ctx).All
+			if err := c.checkMayCopy(ctx, e.Subscription); err != nil {
+				return "", err
+			} else if err := c.checkRoomForCopies(ctx, e.Subscription, d); err != nil && !takesAll {
+				return "", err
+			}
+		}
+		mayRefresh = (scan.Removes || !template.copies) && !d.hasLengthLimit()
 	}
 	delayed, err := c.countDelayed(ctx, e.Subscription)
 	if err != nil {
 		return "", err
 	}
 	s := template
-	s.mayRefresh = s.copies && s.Removes
+	s.mayRefresh = mayRefresh
 	if err = s.run(ctx); err == nil && s.refreshes {
 		s = template
 		err = s.run(ctx)
@@ -125,6 +153,24 @@ func (c *conn) scanQueue(ctx context.Context, e broker.Entity, scan broker.DeadL
 		s.missed = fmt.Sprintf("%d messages wait in its retry queues", delayed)
 	}
 	return s.missed, err
+}
+
+func (d *declaration) hasLengthLimit() bool {
+	return d != nil && (d.args[argMaxLength] != nil || d.args[argMaxBytes] != nil)
+}
+
+// checkRoomForCopies returns an error if the queue may refuse a scan's copies. Each refusal would
+// count a delivery of the originals. A full queue refuses messages until it is below 80 % of its limit.
+func (c *conn) checkRoomForCopies(ctx context.Context, queue string, d *declaration) error {
+	if !d.hasLengthLimit() || d.args[argOverflow] != "reject-publish" {
+		return nil
+	}
+	q, err := c.stat(ctx, queue)
+	if limit, _ := integer(d.args[argMaxLength]); err != nil || q.Messages == 0 || d.args[argMaxBytes] == nil && q.Messages < limit*4/5 {
+		return err
+	}
+	return broker.Errorf(broker.ErrUnsupported, nil, "the queue may be at its length limit, and before RabbitMQ 4.3 a scan would then spend deliveries; "+
+		"redrive or delete all its messages, without a filter or a dry run, or bridge them to a queue without a limit")
 }
 
 // checkMayCopy checks that the node accepts a publish to the queue, by publishing in a
@@ -168,7 +214,7 @@ func (s *queueScan) run(ctx context.Context) (err error) {
 	}
 	s.id, s.begun, s.left, s.batchSize = rand.Text(), time.Now(), before.Messages, firstScanBatch
 
-	work, stop := config.WithGrace(ctx)
+	work, progress, stop := grace.WhileProgressing(ctx)
 	defer stop()
 	defer func() { // also if Visit panics
 		if failed := s.finish(work, before.Consumers); failed != nil && (err == nil || s.Removes) {
@@ -176,12 +222,13 @@ func (s *queueScan) run(ctx context.Context) (err error) {
 		}
 	}()
 	for s.batches == 0 || s.left > 0 {
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
+		if s.stopped = cmp.Or(s.stopped, context.Cause(ctx)); s.stopped != nil && (!s.quorum || s.kept == 0) {
+			break
 		}
+		progress()
 		if !s.copies && time.Since(s.begun) > s.c.ConsumerTimeout*7/8 {
 			s.missed = "the scan stopped early, because the node's consumer timeout would have closed its channel"
-			return nil
+			break
 		}
 		batch, err := s.fetch(work)
 		if err != nil {
@@ -191,14 +238,14 @@ func (s *queueScan) run(ctx context.Context) (err error) {
 			if s.left > 0 {
 				s.missed = fmt.Sprintf("%d messages expired, or went to another consumer or scan", s.left)
 			}
-			return nil
+			break
 		}
 		s.held += len(batch)
 		if err := s.handleBatch(work, s.withoutOwnCopies(batch)); err != nil {
-			return err
+			return errors.Join(err, s.stopped)
 		}
 	}
-	return nil
+	return s.stopped
 }
 
 // withoutOwnCopies drops the scan's own copies from a batch. They can overtake messages of a
@@ -219,30 +266,32 @@ func (s *queueScan) withoutOwnCopies(batch []amqp.Delivery) []amqp.Delivery {
 func (s *queueScan) handleBatch(ctx context.Context, batch []amqp.Delivery) error {
 	s.left -= len(batch)
 	if s.batches++; s.batches == 1 && s.mayRefresh {
-		s.refreshes = slices.ContainsFunc(batch, func(d amqp.Delivery) bool { return d.Redelivered })
+		s.refreshes = slices.ContainsFunc(batch, func(d amqp.Delivery) bool {
+			failures, _ := integer(d.Headers[headerCount])
+			return failures > 0 || s.copies && d.Redelivered
+		}) && (s.copies || s.c.checkMayCopy(ctx, s.entity.Subscription) == nil)
+		s.copies = s.copies || s.refreshes
 	}
 	remove := make([]bool, len(batch))
-	if len(batch) == 0 || s.refreshes {
+	if len(batch) == 0 || s.refreshes || s.stopped != nil {
 		return s.settle(ctx, batch, remove)
 	}
 	messages := make([]broker.DeadLetteredMessage, len(batch))
 	for i := range batch {
 		messages[i] = s.c.deadLetteredOf(&batch[i], s.entity.Topic)
 	}
-	if !s.Removes { // settle first, so that a slow or crashing Visit holds nothing on a quorum queue
+	if !s.Removes { // settle first, so that a slow or crashing Visit holds nothing that is copied
 		if err := s.settle(ctx, batch, remove); err != nil {
 			return err
 		}
-		return s.Visit(messages, remove)
+		s.stopped = s.Visit(messages, remove)
+		return nil
 	}
 	for i := range messages { // Visit may change the bodies, and the originals are republished afterwards
 		messages[i].Body = slices.Clone(messages[i].Body)
 	}
-	visitErr := s.Visit(messages, remove)
-	if err := s.settle(ctx, batch, remove); err != nil {
-		return errors.Join(err, visitErr)
-	}
-	return visitErr
+	s.stopped = s.Visit(messages, remove)
+	return s.settle(ctx, batch, remove)
 }
 
 // settle acks the messages that are removed or copied.
@@ -257,6 +306,10 @@ func (s *queueScan) settle(ctx context.Context, batch []amqp.Delivery, remove []
 			acks = append(acks, batch[i].DeliveryTag)
 		} else if s.copies {
 			stay = append(stay, &batch[i])
+		} else if last := len(s.requeues) - 1; last >= 0 && s.requeues[last].consumer == batch[i].ConsumerTag {
+			s.requeues[last].tag = batch[i].DeliveryTag
+		} else if s.quorum {
+			s.requeues = append(s.requeues, heldDelivery{batch[i].ConsumerTag, batch[i].DeliveryTag})
 		}
 	}
 	s.kept += len(batch) - len(acks)
@@ -265,7 +318,7 @@ func (s *queueScan) settle(ctx context.Context, batch []amqp.Delivery, remove []
 		copied, copyErr = s.copyToEnd(ctx, stay)
 		acks = append(acks, copied...)
 	}
-	if !s.copies && s.batches == 1 && s.consumer != "" {
+	if !s.quorum && s.batches == 1 && s.consumer != "" {
 		// Keep the first batch's consumer open, so that other scans notice this scan: a classic
 		// queue doesn't count cancelled consumers (RMQ-F-702). Postpone that batch's acks,
 		// because they would let the consumer take more messages.
@@ -309,7 +362,10 @@ func (s *queueScan) finish(ctx context.Context, others int) error {
 		for _, tag := range s.lateAcks {
 			err = cmp.Or(err, s.ch.Ack(tag, false))
 		}
-		if s.copies { // from 4.3 on a nack isn't a failed delivery, but a closed channel is (RMQ-F-15)
+		for _, d := range s.requeues {
+			err = cmp.Or(err, s.ch.Nack(d.tag, true, true))
+		}
+		if s.quorum { // from 4.3 on a nack isn't a failed delivery, but a closed channel is (RMQ-F-15)
 			return cmp.Or(err, s.ch.Nack(0, true, true))
 		}
 		return cmp.Or(err, s.ch.Close())

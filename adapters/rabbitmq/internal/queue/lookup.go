@@ -30,6 +30,8 @@ const (
 	argDeadStrategy  = "x-dead-letter-strategy"
 	argOverflow      = "x-overflow"
 	argDeliveryLimit = "x-delivery-limit"
+	argMaxLength     = "x-max-length"
+	argMaxBytes      = "x-max-length-bytes"
 	argTTL           = "x-message-ttl"
 )
 

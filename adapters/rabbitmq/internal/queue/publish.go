@@ -10,6 +10,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
+	"github.com/onceline/onceline/internal/redrive"
 )
 
 // destination is where the messages of a topic go.
@@ -72,10 +73,11 @@ func parseTopic(topic string) (destination, error) {
 
 // publisher implements driver.Publisher.
 type publisher struct {
-	c     *conn
-	topic string
-	to    destination
-	once  bool // at most once
+	c        *conn
+	topic    string
+	to       destination
+	once     bool // at most once
+	redrives bool
 	*sender
 }
 
@@ -84,7 +86,7 @@ func (c *conn) OpenPublisher(ctx context.Context, topic string, o broker.Publish
 	if err != nil {
 		return nil, err
 	}
-	p := &publisher{c: c, topic: topic, to: to, once: o.Semantics == broker.AtMostOnce}
+	p := &publisher{c: c, topic: topic, to: to, once: o.Semantics == broker.AtMostOnce, redrives: redrive.IsDirect(ctx)}
 	p.sender = newSender(c.publish, "publish to "+topic, c.MaxInFlight, func(ctx context.Context) error {
 		return c.checkTopicExists(ctx, to)
 	})
@@ -122,9 +124,10 @@ func (p *publisher) Close(ctx context.Context) error { return p.shutdown(ctx) }
 type publishCall struct {
 	flight
 	encoder
-	msgs  []broker.Message
-	to    destination
-	limit int
+	msgs     []broker.Message
+	to       destination
+	limit    int
+	redrives bool
 }
 
 func (x *publishCall) fill(i int, p *amqp.Publishing) (string, string, error) {
@@ -132,6 +135,9 @@ func (x *publishCall) fill(i int, p *amqp.Publishing) (string, string, error) {
 		return "", "", broker.Errorf(broker.ErrTooLarge, nil, "publish %q: the body has %d bytes, over the node's limit of %d", x.msgs[i].ID, len(x.msgs[i].Body), x.limit)
 	}
 	to := x.destinationOf(i)
+	if x.redrives {
+		return to.exchange, to.key, x.setRedriven(x.msgs[i], p)
+	}
 	return to.exchange, to.key, x.set(&x.msgs[i], p)
 }
 
@@ -152,6 +158,7 @@ var publishCalls = sync.Pool{New: func() any { return new(publishCall) }}
 func (p *publisher) Publish(ctx context.Context, msgs []broker.Message, receipts []broker.Receipt) {
 	x := publishCalls.Get().(*publishCall)
 	x.msgs, x.to, x.limit, x.room = msgs, p.to, int(p.limit.Load()), int(p.frame.Load())-frameRoom/2
+	x.redrives = p.redrives
 	x.reset(x, len(msgs))
 	p.sender.publishFlight(ctx, &x.flight, !p.once)
 	for i := range receipts {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/redrive"
 )
 
 // Backlog implements driver.BacklogConn. The backlog is the messages after the stored offset.
@@ -189,3 +190,21 @@ func (k *offsetLock) store(ctx context.Context, next uint64) error {
 }
 
 var errOffsetNotStored = errors.New("another receiver stores offsets under the same name, or the user lacks the write permission on the stream, which older releases require (RMS-F-20)")
+
+// RedriveRoute implements redrive.Router. A group exists if it has stored an offset.
+func (c *conn) RedriveRoute(ctx context.Context, m *broker.DeadLetteredMessage, topic string) (r redrive.Route, _ error) {
+	stream, name, _ := splitStream(m.Source)
+	if stream != topic {
+		return r, nil
+	}
+	log, err := c.openLog(ctx, stream)
+	if err != nil {
+		return r, err
+	}
+	defer log.link.close(ctx)
+	next, err := log.nextOffset(ctx, nil, name)
+	if err == nil && next == 0 {
+		err = broker.Errorf(broker.ErrNotFound, nil, "%s has stored no offset", m.Source)
+	}
+	return redrive.Route{Group: m.Source}, err
+}

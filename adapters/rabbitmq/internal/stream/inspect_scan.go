@@ -3,17 +3,15 @@ package stream
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
+	"github.com/onceline/onceline/adapters/internal/logscan"
 	"github.com/onceline/onceline/adapters/rabbitmq/internal/config"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
+	"github.com/onceline/onceline/internal/redrive"
 )
-
-// A stream can't delete a message. To remove one, a scan moves the stored offset past it. It
-// first appends copies of any earlier messages that are to be kept.
 
 // headerFailedAt is the annotation in which a scan's copy of a message keeps the time at which
 // the original was stored. It is not a reserved header, because older releases refuse to
@@ -37,15 +35,15 @@ func (s storedMessage) decode() (m broker.Message, failedAt time.Time) {
 	return m, d.failedAt
 }
 
-// streamScan is one pass over the unsettled messages of a subscription.
+// streamScan is one pass over the unsettled messages of a subscription. It implements logscan.Log.
 type streamScan struct {
 	broker.DeadLetterScan
 	conn     *conn
 	stream   string
-	lock     *offsetLock // nil without Removes
+	idle     *logReader  // nil while it is reading
+	lock     *offsetLock // nil in a listing
 	copier   *publisher  // nil until a message is copied
-	visited  uint64      // the offset after the last visited message
-	passed   int         // the number of visited messages after the stored offset; all are kept
+	visited  uint64      // the offset after the last message that was read
 	visitErr error
 }
 
@@ -56,6 +54,10 @@ func (c *conn) ScanDeadLetters(ctx context.Context, e broker.Entity, scan broker
 		return err
 	}
 	s := &streamScan{DeadLetterScan: scan, conn: c, stream: stream}
+	s.Visit = func(batch []broker.DeadLetteredMessage, remove []bool) error {
+		s.visitErr = scan.Visit(batch, remove)
+		return s.visitErr
+	}
 	if err = s.run(ctx, name); err != nil && err != s.visitErr && !errors.Is(err, broker.ErrIncomplete) {
 		return broker.Errorf(kindOf(err, broker.ErrUnavailable), err, "scan dead letters of %s", e.Subscription)
 	}
@@ -68,7 +70,7 @@ func (s *streamScan) run(ctx context.Context, name string) error {
 		return err
 	}
 	defer log.link.close(ctx)
-	if s.Removes {
+	if s.Removes || redrive.RemovalOf(ctx).DryRun {
 		if s.lock, err = s.conn.lockOffset(ctx, s.stream, name); err != nil {
 			return err
 		}
@@ -83,19 +85,31 @@ func (s *streamScan) run(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	s.visited = span.from
-	err = log.readBatches(ctx, span, func(batch []storedMessage) error { return s.handleBatch(ctx, batch) })
+	s.idle, s.visited = log, span.from
+	err = logscan.Run(ctx, s, span.from, span.to, s.DeadLetterScan)
 	if err == nil && s.visited < span.to {
 		return broker.Errorf(broker.ErrIncomplete, nil, "scan dead letters of %s/%s: the broker didn't deliver offsets %d to %d; try again", s.stream, name, s.visited, span.to-1)
 	}
 	return err
 }
 
-// readBatches is like readRange, and passes batches of messages.
-func (r *logReader) readBatches(ctx context.Context, span offsetRange, visit func([]storedMessage) error) error {
+// Read implements logscan.Log.
+func (s *streamScan) Read(ctx context.Context, from, to uint64, f func([]storedMessage, uint64) error) (err error) {
+	log := s.idle
+	if s.idle = nil; log == nil {
+		if log, err = s.conn.openLog(ctx, s.stream); err != nil {
+			return err
+		}
+		defer log.link.close(ctx)
+	}
+	visit := func(batch []storedMessage) error {
+		next := batch[len(batch)-1].offset + 1
+		s.visited = max(s.visited, next)
+		return f(batch, next)
+	}
 	var batch []storedMessage
 	size := 0
-	err := r.readRange(ctx, span, func(ch chunk) error {
+	err = log.readRange(ctx, offsetRange{from, to}, func(ch chunk) error {
 		for i, raw := range ch.messages {
 			batch, size = append(batch, storedMessage{raw, ch.first + uint64(i), ch.time}), size+len(raw)
 			if len(batch) < scanBatch && size < scanBatchBytes {
@@ -114,67 +128,28 @@ func (r *logReader) readBatches(ctx context.Context, span offsetRange, visit fun
 	return visit(batch)
 }
 
-// handleBatch visits a batch and applies its removals.
-func (s *streamScan) handleBatch(ctx context.Context, batch []storedMessage) error {
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	messages, remove := make([]broker.DeadLetteredMessage, len(batch)), make([]bool, len(batch))
-	for i := range batch {
-		m := &messages[i]
-		m.Message, m.FailedAt = batch[i].decode()
-		m.Topic, m.Route = s.stream, m.Headers.Get(headerRoutingKey)
-		m.SourceTopic, _, _ = splitStream(m.Headers.Get(driver.HeaderSource))
-	}
-	if err := s.Visit(messages, remove); err != nil {
-		s.visitErr = fmt.Errorf("scan dead letters of %s: %w", s.stream, err)
-	}
-	s.visited = batch[len(batch)-1].offset + 1
-	n := len(batch) // the messages up to the last removed one
-	for n > 0 && !remove[n-1] {
-		n--
-	}
-	if n > 0 {
-		work, stop := config.WithGrace(ctx)
-		defer stop()
-		if err := s.removeMarked(work, batch[:n], remove); err != nil {
-			return errors.Join(err, s.visitErr)
-		}
-	}
-	s.passed += len(batch) - n
-	return s.visitErr
+// Describe implements logscan.Log.
+func (s *streamScan) Describe(stored storedMessage) (m broker.DeadLetteredMessage) {
+	m.Message, m.FailedAt = stored.decode()
+	m.Topic, m.Route, m.Position.Offset = s.stream, m.Headers.Get(headerRoutingKey), stored.offset
+	m.SourceTopic, _, _ = splitStream(m.Headers.Get(driver.HeaderSource))
+	return m
 }
 
-// removeMarked copies the unmarked messages up to the end of batch, and stores the offset
-// after them.
-func (s *streamScan) removeMarked(ctx context.Context, batch []storedMessage, remove []bool) error {
-	if s.passed > 0 { // read them again, so that memory use doesn't grow with their number
-		log, err := s.conn.openLog(ctx, s.stream)
-		if err != nil {
-			return err
-		}
-		defer log.link.close(ctx)
-		err = log.readBatches(ctx, offsetRange{s.lock.next, batch[0].offset}, func(earlier []storedMessage) error {
-			s.passed -= len(earlier)
-			return s.appendCopies(ctx, earlier)
-		})
-		if err != nil {
-			return err
-		}
-		if s.passed != 0 {
-			return fmt.Errorf("%d earlier messages could not be read again, so nothing after them was removed; try again", s.passed)
-		}
+// CheckCopy implements logscan.Log. The protocol can't list a stream's other groups.
+func (s *streamScan) CheckCopy(_ context.Context, unmarked bool) error {
+	if unmarked {
+		return logscan.ErrLiveTopic
 	}
-	var stay []storedMessage
-	for i := range batch {
-		if !remove[i] {
-			stay = append(stay, batch[i])
-		}
-	}
-	if err := s.appendCopies(ctx, stay); err != nil {
+	return nil
+}
+
+// Advance implements logscan.Log.
+func (s *streamScan) Advance(ctx context.Context, kept []storedMessage, to uint64) error {
+	if err := s.appendCopies(ctx, kept); err != nil {
 		return err
 	}
-	return s.lock.store(ctx, batch[len(batch)-1].offset+1)
+	return s.lock.store(ctx, to)
 }
 
 // appendCopies appends copies of messages to the stream, and waits for their confirms.

@@ -125,7 +125,7 @@ func (m *mover) requiredLeftovers(ctx context.Context, strict bool) (required []
 		checkSubQueue(e)
 	}
 	// A dead-letter topic maps to whether it must be empty.
-	deadLetters := map[string]bool{source.DeadLetter: strict || m.f.Refused != "dead-letter" && m.f.Late != "dead-letter"}
+	deadLetters := map[string]bool{source.DeadLetter: strict}
 	for _, e := range inspect.GroupsOf(ctx, m.fromConn, source.Topic) {
 		isNamed := slices.Contains(named, e.Group) || slices.Contains(named, e.Subscription)
 		if !isNamed {

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/cmd/onceline/internal/cli"
@@ -17,18 +18,24 @@ import (
 	"github.com/onceline/onceline/deadletter"
 )
 
+// DefaultWindow is the default window of an inbox.
+const DefaultWindow = 7 * 24 * time.Hour
+
 // DeadLetters holds the flags of "onceline dead-letters".
 type DeadLetters struct {
 	From   broker.Entity
 	Filter deadletter.Filter
+	Reason string // --reason, which Filter applies
 	// ID, if not nil, returns the ID of a message, or "" to keep the adapter's.
 	ID func(*broker.Message) string
 
-	Limit      int64  // the most messages to select; zero means no limit
-	JSON, Full bool   // for List
-	Topic      string // for Redrive
-	AnySource  bool   // for Redrive
-	DryRun     bool   // for Redrive and Delete
+	Limit      int64         // the most messages to select; zero means no limit
+	JSON, Full bool          // for List
+	Topic      string        // for Redrive
+	AnySource  bool          // for Redrive
+	AllGroups  bool          // for Redrive
+	Window     time.Duration // for Redrive
+	DryRun     bool          // for Redrive and Delete
 }
 
 // deadLetterScan is the state of one scan of the dead letters.
@@ -40,6 +47,10 @@ type deadLetterScan struct {
 	untimed           int64           // scanned messages without a time of failure
 	unmatched         map[string]bool // the filter's IDs that no selected message has had
 	stopProgress      func()
+
+	// These count the redriven messages that other groups may see.
+	addressed, unaddressed, beyondWindow int64
+	unroutable                           bool // a message stayed because its group can't be reached
 }
 
 func (d *DeadLetters) beginScan(c broker.Conn, stdout, stderr io.Writer) *deadLetterScan {
@@ -71,6 +82,9 @@ func (p *deadLetterScan) count(m *broker.DeadLetteredMessage) {
 func (p *deadLetterScan) finish(err error, left int64) error {
 	if p.untimed > 0 && (!p.Filter.Since.IsZero() || !p.Filter.Before.IsZero()) {
 		cli.Warn(p.stderr, "--since and --before skipped %s without a time of failure", formatMessageCount(p.untimed))
+	}
+	if p.Reason != "" && p.selected.Load() == 0 && err == nil {
+		cli.Warn(p.stderr, "no message was selected; --reason takes a part of a reason, or a whole title from the console")
 	}
 	if p.Limit > 0 && p.selected.Load() == p.Limit {
 		clear(p.unmatched) // the scan may have stopped before these
@@ -145,19 +159,54 @@ func (d *DeadLetters) Delete(ctx context.Context, c broker.Conn, stdout, stderr 
 // leftShown is the number of messages that are named when they stay. The rest are counted.
 const leftShown = 20
 
-// remove runs a redrive or a delete, and prints its totals.
-func (p *deadLetterScan) remove(verb, past string, run func(deadletter.Options) (deadletter.Result, error)) (deadletter.Result, error) {
+// options returns the options of a redrive or a delete, which print the messages that stay.
+func (p *deadLetterScan) options(verb string) deadletter.Options {
 	shown := 0
-	r, err := run(deadletter.Options{Filter: p.Filter, Limit: p.Limit, DryRun: p.DryRun, AnySource: p.AnySource,
+	return deadletter.Options{Filter: p.Filter, Limit: p.Limit, DryRun: p.DryRun, AnySource: p.AnySource, AllGroups: p.AllGroups,
 		Report: func(m *broker.DeadLetteredMessage, stays error) {
 			p.count(m)
-			if stays == nil && p.DryRun {
-				p.stdout.Printf("would %s %s: %s", verb, shortLine(m.ID), shortLine(m.Reason))
+			p.unroutable = p.unroutable || errors.Is(stays, broker.ErrUnroutable) || errors.Is(stays, broker.ErrUnauthorized)
+			if id := shortLine(cmp.Or(m.ID, "(no ID)")); stays == nil && p.DryRun {
+				p.stdout.Printf("would %s %s: %s", verb, id, shortLine(m.Reason))
 			} else if stays != nil && shown < leftShown {
 				shown++
-				p.stderr.Printf("onceline: left %s: %s", shortLine(m.ID), shortLine(stays.Error()))
+				p.stderr.Printf("onceline: left %s: %s", id, shortLine(stays.Error()))
 			}
-		}})
+		},
+		Shared: func(m *broker.DeadLetteredMessage, addressed bool) {
+			if addressed {
+				p.addressed++
+			} else {
+				p.unaddressed++
+			}
+			if at := cmp.Or(m.FailedAt, m.Time); !at.IsZero() && time.Since(at) > p.Window {
+				p.beyondWindow++
+			}
+		}}
+}
+
+// explainRedrive reports which other consumers see the redriven messages, and how to move the rest.
+func (p *deadLetterScan) explainRedrive(r deadletter.Result) {
+	if p.addressed > 0 {
+		p.stderr.Printf("onceline: other groups of %s skip the copies only if they use Consume of a release after v0.3.0", p.Topic)
+	}
+	if p.unaddressed > 0 {
+		cli.Warn(p.stderr, "every group of %s gets %s", p.Topic, formatMessageCount(p.unaddressed))
+	}
+	if p.beyondWindow > 0 {
+		cli.Warn(p.stderr, "%s failed before the inbox's window of %s, so another group that handles a copy may apply its effect twice", formatMessageCount(p.beyondWindow), formatAge(p.Window))
+	}
+	if r.OtherSource > 0 {
+		p.stderr.Printf("onceline: run 'onceline dead-letters redrive' with each other topic as --topic, or with --source-topic NAME --any-source to move that topic's messages to %s", p.Topic)
+	}
+	if p.unroutable && !p.AllGroups {
+		p.stderr.Printf("onceline: if the group was renamed, or you may not send to its queue, 'onceline dead-letters redrive --all-groups' publishes to every group of %s", p.Topic)
+	}
+}
+
+// remove runs a redrive or a delete, and prints its totals.
+func (p *deadLetterScan) remove(verb, past string, run func(deadletter.Options) (deadletter.Result, error)) (deadletter.Result, error) {
+	r, err := run(p.options(verb))
 	p.stopProgress()
 	if p.DryRun {
 		past = "would " + verb
@@ -167,14 +216,12 @@ func (p *deadLetterScan) remove(verb, past string, run func(deadletter.Options) 
 		totals += fmt.Sprintf("; left %s that failed in another topic", cli.Thousands(r.OtherSource))
 	}
 	if r.Refused > 0 {
-		totals += fmt.Sprintf("; left %s that %s did not accept", cli.Thousands(r.Refused), p.Topic)
+		totals += fmt.Sprintf("; left %s without a confirmed copy", cli.Thousands(r.Refused))
 	}
 	if err == nil || r.Scanned > 0 {
 		p.stdout.Printf("%s", totals)
 	}
-	if r.OtherSource > 0 {
-		p.stderr.Printf("onceline: run 'onceline dead-letters redrive' with each other topic as --topic, or with --source-topic NAME --any-source to move that topic's messages to %s", p.Topic)
-	}
+	p.explainRedrive(r)
 	if err != nil && !errors.Is(err, broker.ErrIncomplete) && r.Done > 0 && !p.DryRun {
 		cli.Warn(p.stderr, "the last of these messages may still be dead-lettered; it is safe to run the command again")
 	}

@@ -18,6 +18,7 @@ type Stats struct {
 	Entity      broker.Entity
 	JSON, Watch bool
 	Every       time.Duration
+	Caveat      string // printed once if the number in flight is unknown, unless the group is empty
 }
 
 // statsSample is the result of one query.
@@ -46,6 +47,10 @@ func (s *Stats) Run(ctx context.Context, c broker.Conn, stdout, stderr io.Writer
 		default:
 			if err := s.print(stdout, r); err != nil {
 				return cli.Failed(err)
+			}
+			if s.Caveat != "" && !s.JSON && !r.InFlight.Known() && r.Waiting != (broker.Figure[int64]{Trust: broker.Exact}) {
+				fmt.Fprintln(stderr, "onceline:", s.Caveat)
+				s.Caveat = ""
 			}
 		}
 		if !s.Watch || !sleep.For(ctx, s.Every) {

@@ -15,6 +15,7 @@ import (
 type Input struct {
 	JSON, Raw bool
 	Encoding  string
+	Topic     string // the destination
 	IDPrefix  string // line n gets the ID IDPrefix-n
 }
 
@@ -46,7 +47,7 @@ func (f Input) reader(bodies []string, stdin io.Reader) (func() (broker.Message,
 			return nil, err
 		}
 		in := input.NewJSON(text)
-		return func() (broker.Message, error) { return Unmarshal(in) }, nil
+		return func() (broker.Message, error) { return unmarshalFor(f.Topic, in) }, nil
 	}
 	n := 0
 	next := func() ([]byte, error) {

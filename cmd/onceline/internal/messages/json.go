@@ -62,7 +62,11 @@ type linePosition struct {
 }
 
 // Unmarshal reads the next message, or returns io.EOF.
-func Unmarshal(in *input.JSON) (broker.Message, error) {
+func Unmarshal(in *input.JSON) (broker.Message, error) { return unmarshalFor("", in) }
+
+// unmarshalFor is Unmarshal for a message that is published to topic. If the message has failed in
+// that topic, it is no longer a dead letter.
+func unmarshalFor(topic string, in *input.JSON) (broker.Message, error) {
 	o, err := in.Next()
 	if err != nil {
 		return broker.Message{}, err
@@ -70,6 +74,9 @@ func Unmarshal(in *input.JSON) (broker.Message, error) {
 	m, err := messageOf(o)
 	if err != nil {
 		return m, &input.Error{Line: in.Line(), Err: err}
+	}
+	if source, _ := o.Get("source_topic").Text(); source != "" && source == topic {
+		m = bridge.Resubmission(&broker.DeadLetteredMessage{Message: m})
 	}
 	return m, nil
 }

@@ -1,0 +1,67 @@
+package kafka
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	at "github.com/onceline/onceline/adapters/internal/adaptertest"
+	"github.com/onceline/onceline/broker"
+)
+
+func TestInspectWaitsOutAQuota(t *testing.T) {
+	t.Parallel()
+	c, _ := cluster(t, 1)
+	s := &inspected{T: t, conn: dial(t, c), e: broker.Entity{Topic: "t", Group: broker.DeadLetterGroup}}
+	s.publish(messages(2, 0)...)
+	throttled := 0
+	c.ControlKey(int16(kmsg.Fetch), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		resp := req.ResponseKind().(*kmsg.FetchResponse)
+		resp.ThrottleMillis = 1
+		throttled++
+		return resp, nil, throttled <= 100 // more than the retries after a leader change
+	})
+	s.wantListed("m-0", "m-1")
+}
+
+func TestInspectEstimatesABacklogThatItCannotRead(t *testing.T) {
+	t.Parallel()
+	c, _ := cluster(t, 1)
+	s := &inspected{T: t, conn: dial(t, c), e: broker.Entity{Topic: "t", Group: "g"}}
+	s.publish(messages(2, 0)...)
+	c.ControlKey(int16(kmsg.Fetch), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		resp := req.ResponseKind().(*kmsg.FetchResponse)
+		resp.ErrorCode = kerr.UnknownServerError.Code
+		return resp, nil, true
+	})
+	if b := s.backlog(); b.Waiting != (broker.Figure[int64]{Value: 2, Trust: broker.Approximate}) {
+		t.Errorf("the backlog is %+v", b)
+	}
+}
+
+func TestInspectListsGroupsDespiteADeniedOne(t *testing.T) {
+	t.Parallel()
+	c, _ := cluster(t, 1)
+	s := &inspected{T: t, conn: dial(t, c)}
+	for _, group := range []string{"ours", "theirs"} {
+		s.check(adminOf(s.conn).CommitAllOffsets(s.ctx(), group, kadm.Offsets{"t": {0: {Topic: "t", LeaderEpoch: -1}}}))
+	}
+	id := c.TopicInfo("t").TopicID
+	c.ControlKey(int16(kmsg.OffsetFetch), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
+		resp.Groups = []kmsg.OffsetFetchResponseGroup{
+			{Group: "ours", Topics: []kmsg.OffsetFetchResponseGroupTopic{{Topic: "t", TopicID: id}}},
+			{Group: "theirs", ErrorCode: kerr.GroupAuthorizationFailed.Code},
+		}
+		return resp, nil, true
+	})
+	warnings := at.WatchErrors(t, s.conn)
+	if groups, err := broker.ListGroups(s.ctx(), s.conn); !slices.Equal(groups, []broker.Entity{{Topic: "t", Group: "ours"}}) {
+		t.Fatalf("the groups are %+v: %v", groups, err)
+	}
+	warnings.Wait(t, broker.ErrUnauthorized)
+}

@@ -1,0 +1,44 @@
+package queue
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/redrive"
+)
+
+// headerRedriveOrigin passes the original exchange and routing key of a redriven copy to its
+// publisher, as "EXCHANGE/KEY". It isn't sent.
+const headerRedriveOrigin = broker.NativePrefix + "rabbitmq-redrive-origin"
+
+// RedriveRoute implements redrive.Router. The copy goes to its queue through the default exchange.
+func (c *conn) RedriveRoute(ctx context.Context, m *broker.DeadLetteredMessage, topic string) (r redrive.Route, _ error) {
+	if !validQueue(m.Source) {
+		return r, nil
+	}
+	to := destination{key: m.Source, single: true}
+	if err := c.declarePassive(ctx, to); err != nil && !isDenied(err) { // the publish is mandatory anyway
+		return r, wrapError(ctx, err, "look up %s", to.entity())
+	}
+	exchange, _, _ := strings.Cut(topic, "/")
+	return redrive.Route{Queue: to.String(), Prepare: func(m *broker.DeadLetteredMessage, out *redrive.Copy) error {
+		out.Headers = append(out.Headers, broker.Header{Key: headerRedriveOrigin, Value: exchange + "/" + m.SourceRoute})
+		return nil
+	}}, nil
+}
+
+// setRedriven encodes a redriven copy. It records the original exchange and routing key in the
+// same headers as the copy of a delayed nack, so that receivers report them.
+func (e *encoder) setRedriven(m broker.Message, p *amqp.Publishing) error {
+	exchange, key, _ := strings.Cut(m.Headers.Get(headerRedriveOrigin), "/")
+	m.Headers = slices.DeleteFunc(slices.Clone(m.Headers), func(h broker.Header) bool { return h.Key == headerRedriveOrigin })
+	err := e.set(&m, p)
+	e.add(headerExchange, exchange)
+	e.add(headerRoute, key)
+	e.add(headerAttempts, "0")
+	return err
+}

@@ -1,0 +1,64 @@
+package sqs
+
+import (
+	"context"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/arn"
+	"github.com/aws/aws-sdk-go-v2/service/sns"
+
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/redrive"
+)
+
+// RedriveRoute implements redrive.Router. The copy bypasses SNS and its filters.
+func (c *conn) RedriveRoute(ctx context.Context, m *broker.DeadLetteredMessage, topic string) (r redrive.Route, _ error) {
+	if c.topics == nil {
+		return redrive.Route{Queue: topic}, nil
+	}
+	if source, err := c.queueRef(m.Source); err == nil {
+		_, err = c.findQueue(ctx, source)
+		return redrive.Route{Queue: m.Source}, err
+	}
+	// The dead letter had no room to record its queue, so the copy has to go through the topic.
+	name, err := c.topicRef(topic)
+	if err != nil {
+		return r, err
+	}
+	t, err := c.findTopic(ctx, name)
+	if err != nil {
+		return r, err
+	}
+	if filtered, err := c.hasFilters(ctx, t); !filtered && err == nil {
+		return r, nil
+	}
+	return redrive.Route{Prepare: func(_ *broker.DeadLetteredMessage, out *redrive.Copy) error {
+		sent := encode(&out.Message, t.FIFO, nil).MessageAttributes
+		for _, h := range plainHeaders(out.Headers, maxAttributes) {
+			if _, ok := sent[h.Key]; !ok {
+				return broker.Errorf(broker.ErrUnroutable, nil, "the copy has no room for the attribute %s, which a filter of %s may test; redrive it to its queue, with a URL without fanout=sns", h.Key, topic)
+			}
+		}
+		return nil
+	}}, nil
+}
+
+// hasFilters reports whether a subscription of the topic t has a filter policy.
+func (c *conn) hasFilters(ctx context.Context, t *Queue) (bool, error) {
+	for pages := sns.NewListSubscriptionsByTopicPaginator(c.topics.admin, &sns.ListSubscriptionsByTopicInput{TopicArn: &t.ARN}); pages.HasMorePages(); {
+		page, err := pages.NextPage(ctx)
+		if err != nil {
+			return false, err
+		}
+		for _, s := range page.Subscriptions {
+			if !arn.IsARN(aws.ToString(s.SubscriptionArn)) { // not confirmed yet
+				continue
+			}
+			out, err := c.topics.admin.GetSubscriptionAttributes(ctx, &sns.GetSubscriptionAttributesInput{SubscriptionArn: s.SubscriptionArn})
+			if err != nil || out.Attributes["FilterPolicy"] != "" {
+				return true, err
+			}
+		}
+	}
+	return false, nil
+}

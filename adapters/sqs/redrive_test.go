@@ -1,0 +1,91 @@
+package sqs
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/service/sns"
+	snstypes "github.com/aws/aws-sdk-go-v2/service/sns/types"
+	awssqs "github.com/aws/aws-sdk-go-v2/service/sqs"
+
+	at "github.com/onceline/onceline/adapters/internal/adaptertest"
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/deadletter"
+	"github.com/onceline/onceline/internal/bubbletest"
+	localsqs "github.com/onceline/onceline/localstack/sqs"
+)
+
+// dialSlowly connects to a new emulator whose responses take 30 ms.
+func dialSlowly(t *testing.T, query string) broker.Conn {
+	s := localsqs.New()
+	t.Cleanup(func() { at.Close(t, s) })
+	return dialTo(t, "sqs://127.0.0.1:1/?anonymous=true&region=us-east-1&"+query, WithTransport(func(http.RoundTripper) http.RoundTripper { return slowTransport{s.Transport()} }))
+}
+
+type slowTransport struct{ http.RoundTripper }
+
+func (s slowTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	time.Sleep(30 * time.Millisecond)
+	return s.RoundTripper.RoundTrip(r)
+}
+
+// With ten attributes, a dead letter can't record its queue, so it must stay.
+func TestRedriveLosesNothingToAnSNSFilter(t *testing.T) {
+	for attributes, done := range map[int]int64{8: 1, 10: 0} {
+		t.Run(fmt.Sprint(attributes), func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				c, e := dialSlowly(t, "fanout=sns"), broker.Entity{Topic: "orders", Group: "billing", DeadLetter: "dead"}
+				at.Ensure(t, c, e)
+				topics, topic := at.Unwrap[*conn](t, c).topics.admin, new("arn:aws:sns:us-east-1:000000000000:orders")
+				listed, err := topics.ListSubscriptionsByTopic(t.Context(), &sns.ListSubscriptionsByTopicInput{TopicArn: topic})
+				at.WantErr(t, err, nil)
+				_, err = topics.SetSubscriptionAttributes(t.Context(), &sns.SetSubscriptionAttributesInput{
+					SubscriptionArn: listed.Subscriptions[0].SubscriptionArn, AttributeName: new("FilterPolicy"), AttributeValue: new(`{"a7": ["v"]}`)})
+				at.WantErr(t, err, nil)
+				in := &sns.PublishInput{TopicArn: topic, Message: new("x"), MessageAttributes: map[string]snstypes.MessageAttributeValue{}}
+				for i := range attributes {
+					in.MessageAttributes[fmt.Sprint("a", i)] = snstypes.MessageAttributeValue{DataType: new(textType), StringValue: new("v")}
+				}
+				_, err = topics.Publish(t.Context(), in)
+				at.WantErr(t, err, nil)
+				r := at.Subscribe(t, c, e)
+				at.Settle(t, r, broker.DeadLetter, *at.ReceiveOne(t, r))
+				result, err := deadletter.Redrive(t.Context(), c, e.DeadLetters(), e.Topic, deadletter.Options{})
+				if got := at.TryReceive(t, r, 1, time.Minute); err != nil || result.Done != done || result.Refused != 1-done || len(got) != int(done) {
+					t.Errorf("received %d messages after %+v: %v", len(got), result, err)
+				}
+			})
+		})
+	}
+}
+
+func TestSQSReplacesTheDedupIDOfAMessageThatItMoves(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		c, e := dialSlowly(t, "trust-dedup-id=true"), broker.Entity{Topic: "orders", Group: "billing", DeadLetter: "dead", Ordered: true, MaxDeliveries: 1}
+		at.Ensure(t, c, e)
+		adapter := at.Unwrap[*conn](t, c)
+		sent, err := adapter.admin.SendMessage(t.Context(), &awssqs.SendMessageInput{QueueUrl: new(adapter.queueURL("000000000000", "orders.fifo")),
+			MessageBody: new("x"), MessageGroupId: new("k"), MessageDeduplicationId: new("order-17")})
+		at.WantErr(t, err, nil)
+		r := at.Subscribe(t, c, e)
+		at.ReceiveOne(t, r)
+		at.TryReceive(t, r, 1, time.Minute) // the lease expires, and SQS moves the message
+		if m := at.WantScan(t, c, e.DeadLetters(), nil, 1)[0]; m.ID != *sent.MessageId {
+			t.Errorf("the dead letter has the ID %q", m.ID)
+		}
+	})
+}
+
+func TestListGroupsOverlapsItsLookups(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		c := dialSlowly(t, "fifo=false")
+		for i := range 50 {
+			at.Ensure(t, c, broker.Entity{Topic: fmt.Sprint("queue", i)})
+		}
+		if groups, err := broker.ListGroups(at.Context(t, time.Second), c); len(groups) != 50 {
+			t.Errorf("listed %d groups: %v", len(groups), err)
+		}
+	})
+}

@@ -1,0 +1,190 @@
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"math"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/onceline/onceline/bridge"
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/broker/driver"
+	"github.com/onceline/onceline/cmd/onceline/internal/cli"
+	"github.com/onceline/onceline/deadletter"
+	"github.com/onceline/onceline/internal/grace"
+	"github.com/onceline/onceline/internal/redrive"
+	"github.com/onceline/onceline/internal/sleep"
+)
+
+// UntilIdle holds the flags of the deprecated "onceline redrive". It repeats deadletter.Redrive
+// until no new message arrives.
+type UntilIdle struct {
+	DeadLetters
+	Count int64 // the most messages to move; zero means no limit
+	Wait  time.Duration
+	// PositionID, if not nil, returns the ID of a message without one.
+	PositionID func(*broker.Delivery) string
+}
+
+// Run moves the messages, and prints the totals.
+func (u *UntilIdle) Run(ctx context.Context, c broker.Conn, stdout, stderr io.Writer) error {
+	u.Window, u.AnySource = DefaultWindow, u.isUnrelatedTopic(ctx, c)
+	source := &fallbackConn{Conn: c, flags: u, stderr: stderr}
+	p := u.beginScan(observedConn{source, u.complete}, stdout, stderr)
+	var moved, failedAgain int64
+	copies := map[[2]string]bool{} // the ID and Copy of each selected message's copy
+	r, err := p.remove("redrive", "moved", func(o deadletter.Options) (total deadletter.Result, err error) {
+		var selected int64
+		o.Filter.Match = func(m *broker.DeadLetteredMessage) bool {
+			if copies[[2]string{m.ID, m.Copy}] || copies[[2]string{"", m.Copy}] {
+				failedAgain++
+				return false
+			} else if u.Count > 0 && selected == u.Count {
+				return false
+			}
+			if u.AnySource || !u.isOfOtherTopic(m) {
+				selected++
+				copies[[2]string{m.ID, bridge.ResubmitCopy(&m.Message) + redrive.FailureSuffix(m)}] = true
+			}
+			return true
+		}
+		for first := true; ; first = false {
+			failedAgain = 0
+			total, err = deadletter.Redrive(ctx, p.conn, u.From, u.Topic, o)
+			last := !first && total.Done == 0 || total.Refused+total.OtherSource > 0 || source.received
+			total.Scanned, total.Done = total.Scanned+moved-failedAgain, total.Done+moved
+			moved = total.Done
+			if errors.Is(err, broker.ErrIncomplete) || errors.Is(err, broker.ErrConflict) && first { // a crashed run may still hold messages
+				cli.Warn(p.stderr, "%v", err)
+				err = nil
+			}
+			if err != nil || last || u.Count > 0 && moved == u.Count || !sleep.For(ctx, u.Wait) {
+				return total, cmp.Or(err, context.Cause(ctx))
+			}
+		}
+	})
+	if failedAgain > 0 {
+		p.stdout.Printf("%d dead-lettered again", failedAgain)
+	}
+	if u.Count > 0 && moved == u.Count {
+		return p.finish(err, 0)
+	}
+	return p.finish(err, r.OtherSource+r.Refused+failedAgain)
+}
+
+// complete applies --ids position, and recognizes a topic that is named by its ARN, URL or path.
+func (u *UntilIdle) complete(m *broker.DeadLetteredMessage) {
+	if m.ID == "" && u.PositionID != nil {
+		m.ID = u.PositionID(&broker.Delivery{Position: m.Position})
+	}
+	if !u.isOfOtherTopic(m) && m.SourceTopic != "" {
+		m.SourceTopic = u.Topic
+	}
+}
+
+var resourcePrefix = regexp.MustCompile(`^(arn:.*:|https?://.*/|projects/.*/topics/)`)
+
+func (u *UntilIdle) isOfOtherTopic(m *broker.DeadLetteredMessage) bool {
+	name := strings.TrimSuffix(resourcePrefix.ReplaceAllString(u.Topic, ""), ".fifo")
+	return m.SourceTopic != "" && m.SourceTopic != u.Topic && strings.TrimSuffix(m.SourceTopic, ".fifo") != name
+}
+
+// isUnrelatedTopic reports whether the broker shows that only other topics use the dead-letter
+// topic. The command can then only mean to move their messages to u.Topic.
+func (u *UntilIdle) isUnrelatedTopic(ctx context.Context, c broker.Conn) bool {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	groups, _ := broker.ListGroups(ctx, c)
+	var listed, usedByOthers bool
+	for _, e := range groups {
+		uses := e.DeadLetter != "" && e.DeadLetter == u.From.Topic
+		if uses && e.Topic == u.Topic {
+			return false
+		}
+		listed, usedByOthers = listed || e.Topic == u.Topic, usedByOthers || uses
+	}
+	unrelated := listed && usedByOthers
+	return unrelated && deadletter.List(ctx, c, u.From, deadletter.Filter{}, func(m broker.DeadLetteredMessage) bool {
+		unrelated = m.SourceTopic != u.Topic // a consumer can choose a dead-letter topic that the broker doesn't record
+		return unrelated
+	}) == nil && unrelated
+}
+
+// fallbackConn receives the dead letters if the broker refuses to scan them.
+type fallbackConn struct {
+	broker.Conn
+	broker.Inspector
+	flags    *UntilIdle
+	stderr   io.Writer
+	received bool
+}
+
+func (c *fallbackConn) As(target any) bool {
+	ok := c.Conn.As(target)
+	if i, is := target.(*broker.Inspector); ok && is {
+		c.Inspector, *i = *i, c
+	}
+	return ok
+}
+
+func (c *fallbackConn) ScanDeadLetters(ctx context.Context, e broker.Entity, scan broker.DeadLetterScan) error {
+	visited := false
+	refusal := observedInspector{c.Inspector, func(*broker.DeadLetteredMessage) { visited = true }}.ScanDeadLetters(ctx, e, scan)
+	if visited || !errors.Is(refusal, broker.ErrUnsupported) && !errors.Is(refusal, broker.ErrUnauthorized) {
+		return refusal
+	}
+	// A delivery doesn't show its source topic, but a listing may still be possible.
+	shared := false
+	_ = deadletter.List(ctx, c.Conn, e, deadletter.Filter{Match: c.flags.isOfOtherTopic}, func(broker.DeadLetteredMessage) bool {
+		shared = true
+		return false
+	})
+	if shared && !c.flags.AnySource {
+		return refusal
+	}
+	cli.Warn(c.stderr, "the messages are received without checking in which topic they failed: %v", refusal)
+	r, err := broker.Subscribe(ctx, c.Conn, e)
+	if err != nil {
+		return err
+	}
+	c.received = true
+	work, cancel := grace.Extend(ctx)
+	defer cancel()
+	return errors.Join(c.receiveAll(ctx, work, r, scan), r.Close(work))
+}
+
+// receiveAll visits deliveries, and acks the removed ones with the context work. It ends when no
+// message has been removed for --wait.
+func (c *fallbackConn) receiveAll(ctx, work context.Context, r broker.Receiver, scan broker.DeadLetterScan) error {
+	for left, lastRemoval := cmp.Or(c.flags.Count, math.MaxInt64), time.Now(); left > 0; {
+		idle, cancel := context.WithDeadline(ctx, lastRemoval.Add(c.flags.Wait))
+		ds, err := r.Receive(idle, int(min(left, 100)))
+		if cancel(); errors.Is(err, context.DeadlineExceeded) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		batch, remove := make([]broker.DeadLetteredMessage, len(ds)), make([]bool, len(ds))
+		for i, d := range ds {
+			batch[i] = broker.DeadLetteredMessage{Message: d.Message, Topic: d.Topic, Route: d.Route, Position: d.Position, Source: d.Headers.Get(driver.HeaderSource)}
+			if d.Route != d.Topic {
+				batch[i].SourceRoute = d.Route
+			}
+		}
+		err = scan.Visit(batch, remove)
+		var acks []broker.Settlement
+		for i := range ds {
+			if remove[i] {
+				acks, left, lastRemoval = append(acks, broker.Settlement{Delivery: &ds[i], Action: broker.Ack}), left-1, time.Now()
+			}
+		}
+		if err := errors.Join(err, r.Settle(work, acks)); err != nil {
+			return err
+		}
+	}
+	return nil
+}

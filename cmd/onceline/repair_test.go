@@ -1,0 +1,66 @@
+package main
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/localstack"
+)
+
+func TestReasonAcceptsATitleOfTheConsole(t *testing.T) {
+	t.Parallel()
+	inMemory(t, func(s shell) {
+		s.deadLetter("orders", "customer:c1234", "a")
+		s.deadLetter("orders", "customer:c5678", "b")
+		s.deadLetter("orders", "customer:banned", "c")
+		s.wantIDs(listDead+" --reason customer:*", "a b")
+		s.run(0, "", deleteDead+" --reason *", "deleted 0 of 3", "no message was selected")
+	})
+}
+
+func TestPubDeliversEachCorrectionOnce(t *testing.T) {
+	t.Parallel()
+	inMemory(t, func(s shell) {
+		s.deadLetter("orders", "bad", "a")
+		saved := s.run(0, "", listDead+" --json")
+		for _, step := range [][2]string{{"wrong", "Stored"}, {"right", "Stored"}, {"right", "Duplicate"}} {
+			s.run(0, strings.Replace(saved, "body of a", step[0], 1), "pub --url URL --topic orders --json", step[1])
+		}
+		if got := s.run(0, "", readOrders+" --json", "wrong", "right"); strings.Contains(got, "dead-letter") {
+			s.Errorf("a correction has dead-letter headers: %s", got)
+		}
+	})
+}
+
+func TestRedriveWarnsOfMessagesOlderThanTheWindow(t *testing.T) {
+	t.Parallel()
+	inMemory(t, func(s shell) {
+		s.deadLetter("orders", "bad", "a")
+		time.Sleep(2 * time.Hour)
+		s.run(0, "", redriveDead+" --window 1h --dry-run", "other groups of orders skip", "1 message failed before the inbox's window")
+	})
+}
+
+func TestDeprecatedRedriveOnRabbitMQ(t *testing.T) {
+	t.Parallel()
+	stack, err := localstack.Start(t.Context(), "rabbitmq")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stack.Close(context.Background())
+	s := shell{t, stack.URL("rabbitmq")}
+	s.deadLetter("orders", "bad", "a")
+	s.deadLetter("refunds", "bad", "r")
+	for _, moved := range []string{"moved 1 of 2", "moved 0 of 1"} {
+		s.run(report.ExitDifference, "", "redrive --url URL --dead-letter dead --topic orders --wait 1ms", moved, "left r")
+	}
+
+	// An ordered quorum queue can't be scanned, so its messages are received.
+	s.run(0, "", "sub --url URL --topic parked --group held --ordered --ensure --wait 1ms")
+	s.run(0, "", "pub --url URL --topic parked --id-prefix p x y")
+	s.run(0, "", "redrive --url URL --subscription parked/held --topic orders --count 2 --wait 1m", "moved 2 of 2", "without checking")
+	s.wantIDs(readOrders+" --count 3 --wait 1m", "a p-1 p-2")
+}

@@ -1,0 +1,212 @@
+package deadletter
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/onceline/onceline/bridge"
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/grace"
+	"github.com/onceline/onceline/internal/redrive"
+)
+
+// Redrive sends dead-lettered messages back to the groups of topic in which they failed. It reads
+// the entity given as from, and takes the messages that match o.Filter. It removes each message
+// after the broker has confirmed its copy. If ctx ends, it first finishes the batch in flight.
+//
+// On SQS and RabbitMQ queues, the copy goes straight to the group's queue. Elsewhere it goes to
+// the topic with the group's address, and [broker.Consume] acks it in other groups without calling
+// their handlers. Other consumers of the topic see it. If the dead letter doesn't record its
+// group, all groups get the copy.
+//
+// A message keeps its ID and route. It gets a new Copy, so that no dedup window drops it. A
+// message without an ID gets one.
+//
+// These messages stay, which is not an error; [Result] counts them:
+//   - A message whose SourceTopic is known and differs from topic, unless o.AnySource is set. The
+//     names are compared as text, so an ARN differs from the topic's plain name.
+//   - A message whose group no longer exists, or has a filter that may drop the copy.
+//   - A message that the broker refuses.
+func Redrive(ctx context.Context, c broker.Conn, from broker.Entity, topic string, o Options) (_ Result, err error) {
+	if from.Group != "" && from.Topic == topic {
+		return Result{}, broker.Errorf(broker.ErrInvalid, nil, "redrive to %s: this is the dead-letter topic itself", topic)
+	}
+	r := &redriver{Options: o, conn: c, topic: topic, routes: map[[2]string]route{}, publishers: map[target]broker.Publisher{}}
+	defer func() { err = errors.Join(err, r.closePublishers(ctx)) }()
+	if err := r.openPublisher(ctx, target{name: topic}); err != nil {
+		return Result{}, err
+	}
+	return removeSelected(ctx, c, from, o, r)
+}
+
+// maxCached bounds the routes and the publishers that are kept from one batch to the next.
+const maxCached = 256
+
+// redriver publishes the copies of one Redrive.
+type redriver struct {
+	Options
+	conn       broker.Conn
+	topic      string
+	routes     map[[2]string]route // by Source and SourceTopic
+	publishers map[target]broker.Publisher
+}
+
+// route is the result of looking up a group.
+type route struct {
+	redrive.Route
+	err error
+}
+
+// target is a topic, or a group's own queue.
+type target struct {
+	name   string
+	direct bool
+}
+
+// outgoing is a copy that is ready to be published.
+type outgoing struct {
+	broker.Message
+	to    target
+	queue string // empty if the copy goes to a topic
+	stays *error // receives the reason if the dead letter must stay
+}
+
+// concernsOnlyMessage reports whether a redrive can continue with other messages after err.
+func concernsOnlyMessage(err error) bool {
+	return errors.Is(err, ErrOtherSource) || errors.Is(err, broker.ErrInvalid) || errors.Is(err, broker.ErrTooLarge)
+}
+
+// prepare returns the copies of the selected messages. It sets stays[i] for a message without one.
+func (r *redriver) prepare(ctx context.Context, selected []*broker.DeadLetteredMessage, stays []error) (copies []outgoing, _ error) {
+	if len(r.routes)+len(r.publishers) > maxCached {
+		clear(r.routes)
+		if err := r.closePublishers(ctx); err != nil {
+			return nil, err
+		}
+	}
+	for i, m := range selected {
+		switch out, err := r.copyOf(ctx, m); {
+		case err == nil:
+			out.stays = &stays[i]
+			copies = append(copies, out)
+		case concernsOnlyMessage(err), errors.Is(err, broker.ErrUnroutable), errors.Is(err, broker.ErrNotFound):
+			stays[i] = err
+		default:
+			return nil, err
+		}
+	}
+	return copies, nil
+}
+
+func (r *redriver) copyOf(ctx context.Context, m *broker.DeadLetteredMessage) (outgoing, error) {
+	way := r.routeOf(ctx, m)
+	if way.err != nil {
+		return outgoing{}, way.err
+	}
+	c := redrive.Copy{Message: bridge.Resubmission(m), To: cmp.Or(way.Queue, r.topic)}
+	c.Copy += redrive.FailureSuffix(m)
+	if c.ID == "" {
+		c.ID = newID(m)
+	}
+	if way.Prepare != nil {
+		if err := way.Prepare(m, &c); err != nil {
+			return outgoing{}, err
+		}
+	}
+	if way.Group != "" {
+		c.Copy += redrive.Address(c.To, way.Group)
+	}
+	to := target{c.To, way.Queue != ""}
+	err := r.openPublisher(ctx, to)
+	if err == nil && !to.direct && r.Shared != nil {
+		r.Shared(m, way.Group != "")
+	}
+	return outgoing{Message: c.Message, to: to, queue: way.Queue}, err
+}
+
+// newID returns an ID for a message without one. If the message has no position, the ID is random.
+// A hash of its content would make an inbox drop the second of two equal messages.
+func newID(m *broker.DeadLetteredMessage) string {
+	if m.Position == (broker.Position{}) || m.Position.Token != "" {
+		return "redriven-" + rand.Text()
+	}
+	return fmt.Sprintf("redriven-%s-%d%s", cmp.Or(m.Position.Partition, "0"), m.Position.Offset, redrive.FailureSuffix(m))
+}
+
+func (r *redriver) routeOf(ctx context.Context, m *broker.DeadLetteredMessage) route {
+	var router redrive.Router
+	switch other := m.SourceTopic != "" && m.SourceTopic != r.topic; {
+	case other && !r.AnySource:
+		return route{err: fmt.Errorf("%w: %s", ErrOtherSource, m.SourceTopic)}
+	case other, r.AllGroups, !r.conn.As(&router), router == nil:
+		return route{}
+	}
+	key := [2]string{m.Source, m.SourceTopic}
+	way, cached := r.routes[key]
+	if !cached {
+		way.Route, way.err = router.RedriveRoute(ctx, m, r.topic)
+		r.routes[key] = way
+	}
+	if errors.Is(way.err, broker.ErrNotFound) {
+		if m.Headers.Get(redrive.MovedHeader) != "" { // the message failed in another broker
+			return route{}
+		}
+		way.err = broker.Errorf(broker.ErrUnroutable, way.err, "its group %s no longer exists", m.Source)
+	}
+	return way
+}
+
+func (r *redriver) openPublisher(ctx context.Context, t target) error {
+	if r.publishers[t] != nil {
+		return nil
+	}
+	if t.direct {
+		ctx = redrive.Direct(ctx)
+	}
+	p, err := r.conn.OpenPublisher(ctx, t.name)
+	if err == nil {
+		r.publishers[t] = p
+	}
+	return err
+}
+
+func (r *redriver) closePublishers(ctx context.Context) (err error) {
+	for _, p := range r.publishers {
+		err = errors.Join(err, p.Close(ctx))
+	}
+	clear(r.publishers)
+	return err
+}
+
+// publish sends the copies, keeping the order within each queue and among all topics. It returns
+// an error if the redrive can't continue.
+func (r *redriver) publish(ctx context.Context, copies []outgoing) (fatal error) {
+	// The broker may store an abandoned copy, which the next redrive would then repeat.
+	ctx, cancel := grace.Extend(ctx)
+	defer cancel()
+	slices.SortStableFunc(copies, func(a, b outgoing) int { return cmp.Compare(a.queue, b.queue) })
+	for len(copies) > 0 && fatal == nil {
+		var msgs []broker.Message
+		for len(msgs) < len(copies) && copies[len(msgs)].to == copies[0].to {
+			msgs = append(msgs, copies[len(msgs)].Message)
+		}
+		receipts, err := r.publishers[copies[0].to].Publish(ctx, msgs...)
+		for i, c := range copies[:len(msgs)] {
+			if *c.stays = err; i < len(receipts) {
+				*c.stays = receipts[i].Err
+			}
+			if fatal == nil && !concernsOnlyMessage(*c.stays) {
+				fatal = *c.stays
+			}
+		}
+		copies = copies[len(msgs):]
+	}
+	for _, unsent := range copies {
+		*unsent.stays = fatal
+	}
+	return fatal
+}

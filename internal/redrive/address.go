@@ -1,0 +1,58 @@
+package redrive
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"strings"
+	"time"
+
+	"github.com/onceline/onceline/broker"
+)
+
+// An address is a suffix of broker.Message.Copy, in the form "-for-TOPIC-GROUP" with the hashes of
+// both names. It is stored in brokers, so it must not change.
+//
+// A wrong address makes every group skip the message. So an address applies only in its own topic,
+// and package driver removes it before an application could forward it.
+const (
+	// CopyPrefix begins the Copy of a redriven message.
+	CopyPrefix = "resubmit-"
+
+	addressMark = "-for-"
+	hashLength  = 12
+)
+
+// Addressee is implemented by an adapter's receiver if a subscription can be opened under several
+// names. Other receivers are addressed by the name that they were opened with.
+type Addressee interface {
+	// AddressName returns the [Route.Group] of the receiver's subscription.
+	AddressName() string
+}
+
+// FailureSuffix returns the part of a Copy that distinguishes dead letters with the same content:
+// those of different groups, and those of a message that failed again after a replay.
+func FailureSuffix(m *broker.DeadLetteredMessage) string {
+	return "-" + hash(m.Source+" "+m.FailedAt.UTC().Format(time.RFC3339Nano))
+}
+
+// Address returns the suffix that addresses a copy in topic to group.
+func Address(topic, group string) string { return addressMark + hash(topic) + "-" + hash(group) }
+
+// CutAddress splits a Copy before its address, which is empty if there is none.
+func CutAddress(copied string) (plain, address string) {
+	at := len(copied) - len(addressMark) - 2*hashLength - 1
+	if at < 0 || !strings.HasPrefix(copied, CopyPrefix) || !strings.HasPrefix(copied[at:], addressMark) {
+		return copied, ""
+	}
+	return copied[:at], copied[at:]
+}
+
+// Excludes reports whether address names another group of topic.
+func Excludes(address, topic, group string) bool {
+	return strings.HasPrefix(address, addressMark+hash(topic)) && address != Address(topic, group)
+}
+
+func hash(name string) string {
+	sum := sha256.Sum256([]byte(name))
+	return hex.EncodeToString(sum[:hashLength/2])
+}

@@ -1,0 +1,53 @@
+// Package redrive connects package deadletter with the adapters and package driver. It defines
+// how a redriven copy reaches only the group that failed, and how a removal is checked before
+// anything is published.
+package redrive
+
+import (
+	"context"
+
+	"github.com/onceline/onceline/broker"
+)
+
+// MovedHeader marks a dead-lettered message that a bridge has moved.
+const MovedHeader = "bridge-dead-letter"
+
+// Router is implemented by an adapter's connection. broker.Conn.As provides it.
+type Router interface {
+	// RedriveRoute returns the route to the group in which m failed. m.SourceTopic is topic or
+	// unknown, and m.Source may be unknown. The result is reused for other messages with the same
+	// Source and SourceTopic.
+	//
+	// The error is broker.ErrNotFound if the group doesn't exist, and broker.ErrUnroutable if
+	// the group may not get a copy.
+	RedriveRoute(ctx context.Context, m *broker.DeadLetteredMessage, topic string) (Route, error)
+}
+
+// Route is the way back to one group. The zero Route publishes to the topic, for all its groups.
+type Route struct {
+	// Queue, if set, is the group's own queue. Its publisher is opened with [Direct].
+	Queue string
+	// Group, if set, is the name to which a copy in the topic is addressed. See [Addressee].
+	Group string
+	// Prepare, if not nil, adjusts the copy of m. After an error, m stays a dead letter.
+	Prepare func(m *broker.DeadLetteredMessage, c *Copy) error
+}
+
+// Copy is a redriven message, with the name of its topic or queue.
+type Copy struct {
+	broker.Message
+	To string
+}
+
+type directKey struct{}
+
+// Direct returns the context with which OpenPublisher opens a [Route.Queue].
+func Direct(ctx context.Context) context.Context { return context.WithValue(ctx, directKey{}, true) }
+
+// IsDirect reports whether ctx is a result of [Direct].
+func IsDirect(ctx context.Context) bool { return ctx.Value(directKey{}) != nil }
+
+// Unchecked returns the warning that the group of a redrive could not be looked up.
+func Unchecked(group string, cause error) error {
+	return broker.Errorf(broker.ErrUnauthorized, cause, "redrive to %s: can't check that the group exists and will get the messages", group)
+}
