@@ -39,6 +39,7 @@ type checker struct {
 	checked, publishes int
 	acks               int            // outcomes of acks
 	unexplained        int            // repeated deliveries that may be redeliveries or duplicates
+	unfinished         int            // delivered messages with no effect, ack or rejection
 	skipped            map[string]int // events with an ID and an unchecked kind, by kind
 	keys               map[string][]*keyedMessage
 
@@ -159,6 +160,9 @@ func (c *checker) finish(allowSkipped bool) Result {
 	}
 	if !c.drained {
 		r.Undecided = append(r.Undecided, "the history is not marked as drained, so losses and gaps are not reported: the messages might arrive later")
+	}
+	if c.unfinished > 0 {
+		r.Undecided = append(r.Undecided, fmt.Sprintf("delivered messages have no effect, ack or rejection: they are lost if a consumer crashed before it logged their acks (messages: %d)", c.unfinished))
 	}
 	if c.unexplained > 0 {
 		r.Undecided = append(r.Undecided, fmt.Sprintf("the history has no acks, so repeated deliveries without an attempt number are not reported as doubled: they may be redeliveries (deliveries: %d)", c.unexplained))

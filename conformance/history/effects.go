@@ -23,8 +23,10 @@ func (c *checker) checkEffects(copies []*messageEvents) {
 		c.addAnomaly(EffectTwice, t, effects, "applied %d times, at %s", n, c.formatTimes(effects))
 	case n == 0 && acked >= 0 && c.drained:
 		c.addAnomaly(EffectMissing, t, []int{acked}, "acked at %s, and no effect", c.formatTime(acked))
-	case n == 0 && c.drained && c.lacksAcks():
-		if last, found := c.lastUnrejectedDelivery(); found {
+	case n == 0 && c.drained:
+		if last, found := c.lastUnrejectedDelivery(); found && !c.lacksAcks() {
+			c.unfinished++
+		} else if found {
 			c.addAnomaly(EffectMissing, t, []int{last}, "delivered at %s, and no effect, Nack or DeadLetter follows", c.formatTime(last))
 		}
 	case n == 1 && acked >= 0 && acked < effects[0]:

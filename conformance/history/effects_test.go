@@ -34,6 +34,9 @@ func TestHistoryWithoutAcks(t *testing.T) {
 			t.Errorf("%s: got %v, want %q", name, got, c.want)
 		}
 	}
+	if r := Check(script(true, applied+"outcome a Ack Confirmed\n delivery b")); !strings.Contains(fmt.Sprint(r.Undecided), "no effect") {
+		t.Errorf("the result doesn't note the message without an effect: %q", r.Undecided)
+	}
 	if r := Check(script(true, applied+"delivery a")); !strings.Contains(fmt.Sprint(r.Undecided), "doubled") {
 		t.Errorf("the result doesn't note the repeated delivery: %q", r.Undecided)
 	}
