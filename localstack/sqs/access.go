@@ -155,7 +155,7 @@ func (q *queue) matchesDelivery(s map[string]any, topic string) (matches, certai
 	for operator, c := range conditions {
 		keys, _ := c.(map[string]any)
 		for key, patterns := range keys {
-			if key != "aws:SourceArn" || operator == "Null" {
+			if !strings.EqualFold(key, "aws:SourceArn") || operator == "Null" {
 				certain = false
 			} else if has(patterns, topic) == strings.Contains(operator, "Not") {
 				return false, true

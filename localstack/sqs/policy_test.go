@@ -24,6 +24,7 @@ func TestDenyStatementStopsDeliveriesFromSNS(t *testing.T) {
 		}{
 			"all":             {denyAll + `}`, 0},
 			"this-topic":      {denyAll + `,"Condition":{"ArnLike":{"aws:SourceArn":"*:t"}}}`, 0},
+			"upper-case-key":  {denyAll + `,"Condition":{"ArnLike":{"AWS:SourceArn":"*:t"}}}`, 0},
 			"other-topic":     {denyAll + `,"Condition":{"ArnLike":{"aws:SourceArn":"*:other"}}}`, 1},
 			"all-but-this":    {denyAll + `,"Condition":{"ArnNotLike":{"aws:SourceArn":"*:t"}}}`, 1},
 			"all-but-other":   {denyAll + `,"Condition":{"ArnNotLike":{"aws:SourceArn":"*:other"}}}`, 0},
