@@ -5,7 +5,7 @@ PACKAGES := ./... ./.ci/check ./.ci/amqp091
 MODULES := .ci/browser .ci/compose .ci/tools bench examples/metrics examples/orm examples/shop integrations/gocloud integrations/survey integrations/watermill
 TOOL := go tool -modfile=$(CURDIR)/.ci/tools/go.mod
 # .ci/install and .ci/clients predate the shellcheck rule and are exempt.
-SCRIPTS := .ci/run .ci/check-changes .ci/newest .ci/dist .ci/site/build .ci/apidiff .ci/release .ci/stock-clients localstack/clients/java/run
+SCRIPTS := .ci/run .ci/check-changes .ci/newest .ci/dist .ci/site/build .ci/apidiff .ci/release .ci/services .ci/stock-clients localstack/clients/java/run
 
 .PHONY: help build check test lint compat generate docs bench bench-stores dist
 
@@ -21,7 +21,7 @@ check: ## Vet and test the changed packages and the adapter contract, and simula
 test: ## Run the tests that need no installed server
 	go test ./...
 
-lint: ## Check formatting and go.mod, then run go vet, staticcheck, shellcheck, ruff and mypy
+lint: ## Check formatting and go.mod, then run go vet, staticcheck, shellcheck, ruff, mypy, eslint and tsc
 	@unformatted=$$(gofmt -l .); test -z "$$unformatted" || { echo "not formatted: $$unformatted"; exit 1; }
 	go mod tidy -diff
 	go vet $(PACKAGES)
@@ -29,6 +29,7 @@ lint: ## Check formatting and go.mod, then run go vet, staticcheck, shellcheck, 
 	for module in $(MODULES); do (cd $$module && go mod tidy -diff && go vet ./... && $(TOOL) staticcheck ./...) || exit; done
 	shellcheck $(SCRIPTS)
 	.ci/stock-clients lint
+	.ci/services lint
 
 compat: ## Compare the exported API with each release ("make test" checks the other promises)
 	.ci/apidiff

@@ -71,11 +71,11 @@ var rules = []struct{ packages, imports string }{
 	{"conformance", "broker broker/boundary internal/sleep"},
 
 	{"localstack/clock localstack/entity localstack/memnet localstack/compose", ""},
-	{"localstack/fault", "localstack/clock internal/faultcount"},
-	{"localstack/internal/proxy/...", "localstack/fault localstack/memnet localstack/internal/proxy localstack/rabbitmq/amqp external"},
+	{"localstack/fault", "localstack/clock internal/chaoshook internal/faultcount"},
+	{"localstack/internal/proxy/...", "localstack/fault localstack/memnet localstack/internal/proxy localstack/rabbitmq/amqp internal/chaoshook external"},
 	{"localstack/configfile localstack/control", "localstack/... internal/input external"},
 	{"localstack", "external"},
-	{"localstack/...", "localstack/internal/... localstack/fault localstack/clock localstack/entity localstack/memnet localstack/rabbitmq/amqp localstack/servicebus/amqp external"},
+	{"localstack/...", "localstack/internal/... localstack/fault localstack/clock localstack/entity localstack/memnet localstack/rabbitmq/amqp localstack/servicebus/amqp internal/chaoshook external"},
 
 	{"internal/testing/servertest", "localstack/..."},
 	{"dedup/mysql dedup/postgres dedup/sqlite dedup/redis dedup/otel", "broker dedup dedup/internal/... internal/claimfirst internal/sqlstore external"},
@@ -92,7 +92,7 @@ var rules = []struct{ packages, imports string }{
 	{"internal/failed", "broker dedup internal/claimfirst internal/sleep internal/sqlstore"},
 	{"internal/redrive internal/transfer", "broker"},
 	{"internal/grace internal/throttle", "internal/sleep"},
-	{"internal/chaos", "adapters/... broker/boundary localstack localstack/fault"},
+	{"internal/chaos", "adapters/... broker/boundary internal/chaoshook internal/sleep localstack localstack/fault"},
 	{"internal/testing/simulation", "broker broker/boundary dedup dedup/sqlite localstack/fault localstack/memnet internal/sleep"},
 	{"internal/... docs", ""},
 	{"cmd/... examples/...", "... external"},

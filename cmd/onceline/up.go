@@ -62,8 +62,8 @@ event to standard error. The same seed and the same requests give the same event
 exit, up prints what was injected and redelivered, and warns if nothing was tested.
 
 With --service and --check, up tests a service and exits. It runs --publish, starts the
-service, kills and restarts it at three of its acks, waits until all messages are consumed,
-and runs the check. The commands get the brokers' environment variables.
+service, kills and restarts it at and between its acks, waits until all messages are
+consumed, and runs the check. The commands get the brokers' environment variables.
 
 Exit codes: 0 stopped by an interrupt, or the check passed; 1 the check failed; 2 a wrong
 command line or config file; 3 a broker failed to start, or the test has no result.`,

@@ -43,8 +43,8 @@ func (c *chaosFlag) Set(text string) error {
 // addTestFlags adds the flags with which "onceline up" tests a service.
 func (c *chaosFlag) addTestFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVar(&c.test.Service, "service", "", "with --chaos and --check: run this shell `COMMAND`, and kill and restart it at some of its acks")
-	flags.StringVar(&c.test.Publish, "publish", "", "run this shell `COMMAND` once before --service, to create the entities and publish")
+	flags.StringVar(&c.test.Service, "service", "", "with --chaos and --check: run this shell `COMMAND`, and kill and restart it several times")
+	flags.StringVar(&c.test.Publish, "publish", "", "run this shell `COMMAND` before --service, to create the entities and publish")
 	flags.StringVar(&c.test.Check, "check", "", "run this shell `COMMAND` when --service has consumed all messages, and exit with the result")
 	flags.DurationVar(&c.test.Timeout, "timeout", 5*time.Minute, "give up on --publish, --service and --check after this time in total")
 }

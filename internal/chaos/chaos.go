@@ -14,6 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/onceline/onceline/internal/chaoshook"
 	"github.com/onceline/onceline/localstack"
 	"github.com/onceline/onceline/localstack/fault"
 )
@@ -34,6 +35,8 @@ const (
 	Rebalance           Kind = "rebalance"
 	KillBeforeAck       Kind = "kill-before-ack"
 	KillAfterAck        Kind = "kill-after-ack"
+	KillInHandler       Kind = "kill-in-handler"
+	Stall               Kind = "stall"
 )
 
 // Event is one injected event.
@@ -66,6 +69,8 @@ type Chaos struct {
 
 	paused     atomic.Bool                // no event is injected any more
 	supervisor atomic.Pointer[supervisor] // set during Test
+	contacted  atomic.Bool                // a client has sent a request
+	subscribed atomic.Bool                // a consumer has requested messages since the service started
 }
 
 // Start starts the chaos on the emulators. An emulator's schedules start again from the
@@ -92,13 +97,23 @@ func (c *Chaos) add(e localstack.Emulator) error {
 	target.SetupFaults(func(faults *fault.Set) {
 		s := &injector{chaos: c, tally: t, broker: e.Name(), profile: p, schedules: map[string]*schedule{}, allowed: map[offer]bool{}}
 		faults.SetDeviator(s)
+		hooks := chaoshook.Of(faults)
+		if old := t.hooks.Swap(hooks); old != nil {
+			hooks.Testing.Store(old.Testing.Load())
+			hooks.Publishing.Store(old.Publishing.Load())
+		}
+		faults.Inject(fault.Fault{Kind: fault.Cut, Trigger: observer{&c.contacted}}, nil)
+		faults.Inject(fault.Fault{Op: fault.Receive, Kind: fault.Cut, Trigger: observer{&c.subscribed}}, nil)
 		for _, api := range p.ackAPIs { // first, so that no other fault hides an ack
 			faults.Inject(fault.Fault{Op: fault.Settle, API: api, Kind: fault.Cut, Trigger: ackTrigger{s}}, nil)
 		}
 		for _, r := range p.requestRules() {
 			f := r.fault
-			f.Trigger = &trigger{s, r}
-			faults.Inject(f, nil)
+			f.Trigger = &trigger{injector: s, rule: r}
+			if injection := faults.Inject(f, nil); r.kind == LostPublishResponse {
+				t.lostResponses.Store(injection)
+				t.earlierCopies.Store(0)
+			}
 		}
 	})
 	return nil
@@ -135,6 +150,9 @@ type schedule struct {
 // and whether to inject the event now. If sparse is set, the gap doubles after
 // each event, and there are at most maxCuts events.
 func (s *injector) nextEventDue(kind Kind, entity string, sparse bool) (n int, hit bool) {
+	if sup := s.chaos.supervisor.Load(); sup != nil && sup.suspends(kind) {
+		return 0, false
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key := s.broker + " " + string(kind) + " " + entity
@@ -178,7 +196,7 @@ func (s *injector) Deviate(d fault.Deviation, at fault.Site) bool {
 func (s *injector) NoteDelivery(entity string, redelivered bool) {
 	s.tally.addDelivery(entity, redelivered)
 	if sup := s.chaos.supervisor.Load(); sup != nil {
-		sup.noteDelivery()
+		sup.noteDelivery(s)
 	}
 }
 
@@ -199,21 +217,46 @@ func (s *injector) allows(o offer) bool {
 	return allowed
 }
 
+// observer sets a flag at each matching request, and never fires.
+type observer struct{ seen *atomic.Bool }
+
+func (o observer) Fire() bool {
+	o.seen.Store(true)
+	return false
+}
+
 // ackTrigger lets the supervisor kill the service at an ack. If it fires, the ack is lost.
 type ackTrigger struct{ *injector }
 
 func (t ackTrigger) Fire() bool {
 	sup := t.chaos.supervisor.Load()
-	return sup != nil && sup.noteAck(t.record)
+	return sup != nil && sup.noteAck(t.injector)
 }
 
 // trigger is the fault.Trigger of one rule.
 type trigger struct {
 	*injector
-	rule rule
+	rule   rule
+	forced bool // the previous request lost its response outside the schedule
 }
 
+// maxCopies is the number of messages that the publish command is made to duplicate. A copy
+// hides the loss of its original, so there are few.
+const maxCopies = 2
+
 func (t *trigger) Fire() bool {
+	if hooks := t.tally.hooks.Load(); t.rule.kind == LostPublishResponse && hooks.Testing.Load() {
+		// The first publish may be the only one, so it loses its response. If the broker refuses
+		// publishes, every second response is sent, so that the publisher learns the reason.
+		copies := t.tally.copies()
+		if t.forced = copies == 0 && !t.forced; t.forced {
+			t.record(LostPublishResponse, "the first publish is applied, but the publisher gets no response")
+			return true
+		}
+		if copies >= maxCopies && hooks.Publishing.Load() {
+			return false
+		}
+	}
 	cuts := t.rule.fault.Cut || t.rule.fault.Kind == fault.Cut
 	n, hit := t.nextEventDue(t.rule.kind, "", cuts && !t.profile.connectionPerRequest)
 	if hit {

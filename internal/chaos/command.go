@@ -1,12 +1,16 @@
 package chaos
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -87,4 +91,39 @@ func (c *command) wait(ctx context.Context) error {
 		<-c.done
 		return context.Cause(ctx)
 	}
+}
+
+// awaitBlocked waits until the command has spent d waiting for a timer or the network. Unlike
+// elapsed time, that doesn't depend on the machine's load. It returns false if ctx ends first.
+func (c *command) awaitBlocked(ctx context.Context, d time.Duration) bool {
+	const interval = 4 * time.Millisecond
+	for wasBlocked := false; d > 0 && ctx.Err() == nil; {
+		began := time.Now()
+		time.Sleep(interval)
+		blocked := !busy(strconv.Itoa(c.pid))
+		if blocked && wasBlocked {
+			d -= min(time.Since(began), 4*interval) // the command may have run during a longer gap
+		}
+		wasBlocked = blocked
+	}
+	return ctx.Err() == nil
+}
+
+// busy reports whether a thread of a process or of its descendants is running, or is waiting
+// for a CPU or a disk. It is always false without Linux's /proc.
+func busy(pid string) bool {
+	dir := "/proc/" + pid + "/task/"
+	threads, _ := os.ReadDir(dir) // a process or thread that has ended is not busy
+	for _, thread := range threads {
+		stat, _ := os.ReadFile(dir + thread.Name() + "/stat")
+		state := string(stat[bytes.LastIndexByte(stat, ')')+1:])
+		if strings.HasPrefix(state, " R") || strings.HasPrefix(state, " D") {
+			return true
+		}
+		children, _ := os.ReadFile(dir + thread.Name() + "/children")
+		if slices.ContainsFunc(strings.Fields(string(children)), busy) {
+			return true
+		}
+	}
+	return false
 }

@@ -8,6 +8,8 @@ import (
 	"syscall"
 )
 
+const sigStop, sigContinue syscall.Signal = 0, 0
+
 func ownGroup(*exec.Cmd) error {
 	return errors.New("running a service needs Unix process groups; use Linux, macOS or WSL")
 }

@@ -7,6 +7,8 @@ import (
 	"syscall"
 )
 
+const sigStop, sigContinue = syscall.SIGSTOP, syscall.SIGCONT
+
 // ownGroup makes cmd start a new process group, whose ID is its process ID.
 func ownGroup(cmd *exec.Cmd) error {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

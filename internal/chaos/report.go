@@ -6,8 +6,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
+	"github.com/onceline/onceline/internal/chaoshook"
 	"github.com/onceline/onceline/localstack"
+	"github.com/onceline/onceline/localstack/fault"
 )
 
 // Report is the verdict on a run. The control API serves it as JSON.
@@ -33,11 +36,20 @@ type BrokerReport struct {
 // tally counts the events and deliveries of one broker.
 type tally struct {
 	emulator localstack.Emulator
+	hooks    atomic.Pointer[chaoshook.Hooks]
+
+	lostResponses atomic.Pointer[fault.Injection] // the fault of LostPublishResponse
+	earlierCopies atomic.Int64                    // its count before the latest run of the publish command
 
 	mu                       sync.Mutex
 	events                   map[Kind]int
 	deliveries, redeliveries int
 	entities                 map[string]bool // from which messages were delivered
+}
+
+// copies returns the number of publishes that were applied and lost their response.
+func (t *tally) copies() int {
+	return t.lostResponses.Load().Applied() - int(t.earlierCopies.Load())
 }
 
 func (t *tally) addEvent(kind Kind) {

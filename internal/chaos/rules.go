@@ -119,7 +119,7 @@ var profiles = map[string]profile{
 		candidates: []rule{throttle, lostPublishResponse, lostDelivery, lostAckResponse}},
 	localstack.ServiceBusName: {boundary: fixedBoundary(servicebus.BoundaryQueue), ackAPIs: []string{"disposition", "com.microsoft:update-disposition"},
 		candidates: []rule{throttle, lostPublishResponse, lostAckResponse}},
-	localstack.RabbitMQName: {boundary: fixedBoundary(rabbitmq.BoundaryQuorum), ackAPIs: []string{""},
+	localstack.RabbitMQName: {boundary: fixedBoundary(rabbitmq.BoundaryQuorum), ackAPIs: []string{"basic.ack", "tx.commit", "StoreOffset"},
 		candidates: []rule{throttle, lostPublishResponse, lostAckResponse, lostAckWithConnection}},
 	localstack.NATSName: {boundary: fixedBoundary(nats.Boundary), ackAPIs: []string{""},
 		candidates: []rule{throttle, lostPublishResponse, lostAckResponse}},

@@ -12,12 +12,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/onceline/onceline/localstack"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 // Test is a test of the user's service. Its commands are lines for sh.
 type Test struct {
-	Publish string // runs once, before the service; may be empty
+	Publish string // runs before the service, and again if its messages reached no queue; may be empty
 	Service string // is restarted whenever it ends
 	Check   string // runs when the service has consumed all messages
 
@@ -32,64 +32,98 @@ type Test struct {
 var ErrCheckFailed = errors.New("the check failed")
 
 const (
-	// defaultSettle is the time without a delivery after which empty queues count as drained.
+	// defaultSettle is the time for which the service must be idle before the test continues.
 	defaultSettle = 2 * time.Second
+	// patience is the time after which the test reports what it is waiting for.
+	patience = 20 * time.Second
 	// blindSettle is the time without a delivery or an ack after which a consumer
 	// counts as done, if the broker can't report that it is. It exceeds Kafka's
 	// default session timeout of 45 s, and a share group's lock of 30 s.
 	blindSettle = time.Minute
-	drainPoll   = 100 * time.Millisecond
+	pollPause   = 100 * time.Millisecond
 )
 
-// Test runs the publish command, and then runs the service and kills it at some
-// of its acks. When the service has consumed all messages, Test stops the chaos
-// and runs the check command. The service keeps running during the check. Call
-// Test at most once.
+// Test runs the publish command, and then runs the service and kills it several
+// times. When the service has consumed all messages, Test stops the chaos and
+// runs the check command. The service keeps running during the check. Call Test
+// at most once.
 //
 // The error is nil if the check passes, and [ErrCheckFailed] if it fails. Any
 // other error means that the test is inconclusive. That is also the case if the
-// check passes but the service was never killed, or received no message twice.
+// check passes although a required fault could not be injected.
 func (c *Chaos) Test(ctx context.Context, test Test) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, test.Timeout, fmt.Errorf("the test took longer than %v", test.Timeout))
 	defer cancel()
-	if test.Publish != "" {
-		if err := test.run(ctx, test.Publish); err != nil {
-			return fmt.Errorf("the publish command: %w", err)
-		}
-	}
-
-	sup := newSupervisor(test, c.seed)
+	test.settle = cmp.Or(test.settle, defaultSettle)
+	sup := newSupervisor(c, test)
 	c.supervisor.Store(sup)
+	c.setTesting(true)
+
 	ctx, stop := context.WithCancelCause(ctx)
-	result := make(chan error, 1)
-	go func() {
-		err := sup.run(ctx)
-		stop(err)
-		result <- err
-	}()
-	stopService := sync.OnceValue(func() error { stop(nil); return <-result })
+	var service sync.WaitGroup
+	var serviceErr error
+	startService := sync.OnceFunc(func() {
+		service.Go(func() { serviceErr = sup.run(ctx); stop(serviceErr) })
+	})
+	stopService := func() error { stop(nil); service.Wait(); return serviceErr }
 	defer stopService()
 
-	if err := c.awaitDrained(ctx, sup); err != nil {
+	if err := sup.feedService(ctx, startService); err != nil {
+		return err
+	}
+	if err := sup.awaitDrained(ctx); err != nil {
 		return err
 	}
 	c.paused.Store(true)
-	killed, report := sup.endKills(), c.Report() // the check's own deliveries don't count
+	c.setTesting(false)
+	kills := sup.endKills()
+	untested, left := c.untested(kills), c.backlog(ctx) // the check's own requests don't count
 	err := test.run(ctx, test.Check)
 	exit, exited := errors.AsType[*exec.ExitError](err)
 	switch {
 	case exited && ctx.Err() == nil && exit.ExitCode() != 126 && exit.ExitCode() != 127: // sh's codes for a command that can't run
+		if left.unread != nil {
+			err = fmt.Errorf("%w; messages were left in %s", err, strings.Join(left.unread, ", "))
+		}
 		return fmt.Errorf("%w: %w", ErrCheckFailed, err)
 	case err != nil:
 		return fmt.Errorf("the check command: %w", err)
 	case stopService() == errSurvived:
 		return fmt.Errorf("the check passed, but %w", errSurvived)
-	case !killed:
-		return errors.New("the check passed, but the service sent no ack, so it was never killed")
-	case !report.Tested:
-		return fmt.Errorf("the check passed, but %s", report.Warnings[0])
+	case untested != "":
+		return fmt.Errorf("the check passed, but %s", untested)
+	case !kills.paused:
+		fmt.Fprintf(test.Output, "warning: the handler was not seen to pause for %v, so a crash inside it was tested only by chance; "+
+			"let each of the handler's external calls take 100 ms\n", minPause)
 	}
 	return nil
+}
+
+func (c *Chaos) setTesting(on bool) {
+	for _, t := range c.brokers {
+		t.hooks.Load().Testing.Store(on)
+	}
+}
+
+// untested describes a fault that a pass requires and that was not injected, or returns "".
+func (c *Chaos) untested(kills killRecord) string {
+	switch report := c.Report(); {
+	case !slices.Contains(kills.done, KillBeforeAck):
+		return "the service sent no ack, so a crash before or after an ack was not tested"
+	case !slices.Contains(kills.done, KillAfterAck):
+		return "the service did not repeat its lost ack, so a crash after an ack was not tested"
+	case kills.unaimed:
+		return "the delivery limit left no room to test a crash inside the handler; raise it"
+	case !report.Tested:
+		return report.Warnings[0]
+	case !c.lostPublishResponse():
+		return "no publish waited for the broker's response, so a duplicate publish was not tested"
+	}
+	return ""
+}
+
+func (c *Chaos) lostPublishResponse() bool {
+	return slices.ContainsFunc(c.brokers, func(t *tally) bool { return t.copies() > 0 })
 }
 
 func (test Test) run(ctx context.Context, line string) error {
@@ -100,76 +134,20 @@ func (test Test) run(ctx context.Context, line string) error {
 	return process.wait(ctx)
 }
 
-// awaitDrained waits until the service has consumed all messages.
-func (c *Chaos) awaitDrained(ctx context.Context, sup *supervisor) error {
-	waitingFor := "no message was delivered to the service"
-	for {
-		select {
-		case <-time.After(drainPoll):
-		case <-ctx.Done():
-			return fmt.Errorf("%w; %s", context.Cause(ctx), waitingFor)
+// await calls step until it returns "" or an error. Otherwise step returns what the test is
+// waiting for, which await prints after a while.
+func (test Test) await(ctx context.Context, step func() (string, error)) error {
+	for printed := time.Now(); ; {
+		cause, err := step()
+		if cause == "" || err != nil {
+			return err
 		}
-		// Acks don't restart the wait for defaultSettle, because some clients keep
-		// repeating their last commit.
-		sinceChange, sinceAny := sup.quietFor()
-		if sinceChange == 0 {
-			continue
+		if time.Since(printed) >= patience {
+			fmt.Fprintln(test.Output, "waiting:", cause)
+			printed = time.Now()
 		}
-		if sinceChange < cmp.Or(sup.test.settle, defaultSettle) {
-			waitingFor = "messages were still being delivered"
-			continue
-		}
-		remaining, certain, err := c.backlog(ctx)
-		if again, _ := sup.quietFor(); again < sinceChange || ctx.Err() != nil {
-			continue
-		}
-		switch {
-		case err != nil: // as during a restart through the control API
-			waitingFor = err.Error()
-		case remaining != "":
-			waitingFor = remaining
-		case certain || sinceAny >= blindSettle:
-			return nil
-		default:
-			waitingFor = fmt.Sprintf("the broker can't show that the service is done, which needs %v without a delivery or an ack", blindSettle)
+		if !sleep.For(ctx, pollPause) {
+			return fmt.Errorf("%w; %s", context.Cause(ctx), cause)
 		}
 	}
-}
-
-// backlog looks at the entities from which messages were delivered. remaining describes a
-// queue that is not empty. certain reports whether all entities are known to be drained.
-func (c *Chaos) backlog(ctx context.Context) (remaining string, certain bool, err error) {
-	certain = true
-	for _, t := range c.brokers {
-		consumed := t.consumedEntities()
-		if len(consumed) == 0 {
-			continue
-		}
-		all, err := t.emulator.(localstack.Managed).Entities(ctx)
-		if err != nil {
-			return "", false, err
-		}
-		for _, name := range consumed {
-			rows := slices.DeleteFunc(slices.Clone(all), func(e localstack.Entity) bool { return !showsBacklog(e, name) })
-			certain = certain && len(rows) > 0
-			for _, e := range rows {
-				if e.Messages > 0 && e.Kind != "group" {
-					return fmt.Sprintf("%s %s still has %d unacked messages", t.emulator.Name(), e.Name, e.Messages), false, nil
-				}
-				certain = certain && e.Messages == 0 // a group's lag may be only transaction markers
-			}
-		}
-	}
-	return "", certain, nil
-}
-
-// showsBacklog reports whether e counts the unacked messages of the named entity.
-func showsBacklog(e localstack.Entity, name string) bool {
-	switch e.Kind {
-	case "group":
-		return strings.HasPrefix(e.Name, name+"/")
-	case "queue", "subscription", "consumer":
-		return e.Name == name
-	}
-	return false
 }

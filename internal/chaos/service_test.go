@@ -4,6 +4,7 @@ package chaos
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,54 +38,78 @@ func TestMain(m *testing.M) {
 
 const orderCount = 12
 
-// playRole publishes the orders, or charges each order by a line in a file. The role "memory"
-// remembers the charged orders in its process, and "durable" reads them from the file. The role
-// "hasty" is "durable", but acks first. The role "publish-one" publishes a single order.
+// playRole publishes the orders, or charges each order by a line in a file.
+//
+//   - "publish" publishes all orders in one batch, and "publish-one" a single order.
+//   - "durable" reads the charged orders from the file, and "memory" remembers them in its process.
+//   - "hasty" is "durable", but acks first.
+//   - "marker-first" is "durable", but skips an order for which it has created a marker file.
 func playRole(role string) error {
 	ctx := context.Background()
+	if f := amqpRoles[role]; f != nil {
+		return playAMQPRole(f)
+	}
 	conn, err := broker.Open(ctx, os.Getenv("CHAOS_URL"))
 	if err != nil {
 		return err
 	}
 	ordersEntity := broker.Entity{Topic: "orders", Subscription: "orders"}
-	if strings.HasPrefix(os.Getenv("CHAOS_URL"), localstack.SQSName) {
-		ordersEntity.Lease = time.Second // RabbitMQ redelivers as soon as the connection ends
+	if strings.HasPrefix(os.Getenv("CHAOS_URL"), localstack.SQSName) && slices.Contains([]string{"publish", "durable", "memory"}, role) {
+		ordersEntity.Lease = time.Second // for lost deliveries, which the tests with a single order don't reach
 	}
 	if count := map[string]int{"publish": orderCount, "publish-one": 1}[role]; count > 0 {
 		if err := conn.Ensure(ctx, ordersEntity); err != nil {
 			return err
 		}
+		var orders []broker.Message
+		for n := range count {
+			orders = append(orders, broker.Message{ID: strconv.Itoa(n), Body: []byte("x")})
+		}
 		p, err := conn.OpenPublisher(ctx, ordersEntity.Topic)
-		for n := 0; n < count && err == nil; {
-			if _, err := p.Publish(ctx, broker.Message{ID: strconv.Itoa(n), Body: []byte("x")}); err == nil {
-				n++
+		for err == nil {
+			if _, err := p.Publish(ctx, orders...); err == nil {
+				break
 			}
 		}
 		return err
 	}
-	file, err := os.OpenFile(os.Getenv("CHAOS_FILE"), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	var charged []string
-	if text, _ := os.ReadFile(file.Name()); role != "memory" {
-		charged = strings.Fields(string(text))
-	}
+	seen := map[string]bool{}
 	r, err := broker.Subscribe(ctx, conn, ordersEntity)
 	for err == nil {
 		ds, _ := r.Receive(ctx, 1) // the chaos makes some calls fail
 		for _, d := range ds {
-			if role == "hasty" {
+			skip := charged(d.ID)
+			switch role {
+			case "hasty":
 				_, _ = d.Ack(ctx)
+			case "memory":
+				skip, seen[d.ID] = seen[d.ID], true
+			case "marker-first":
+				if skip = os.Mkdir(os.Getenv("CHAOS_FILE")+d.ID, 0o700) != nil; !skip {
+					time.Sleep(10 * time.Second) // a kill ends this pause
+				}
 			}
-			if !slices.Contains(charged, d.ID) {
-				charged = append(charged, d.ID)
-				_, err = fmt.Fprintln(file, d.ID)
+			if !skip {
+				err = charge(d.ID)
 			}
 			_, _ = d.Ack(ctx) // after a failed ack the message is redelivered
 		}
 	}
 	return err
+}
+
+func charged(id string) bool {
+	text, _ := os.ReadFile(os.Getenv("CHAOS_FILE")) // the file is missing before the first charge
+	return slices.Contains(strings.Fields(string(text)), id)
+}
+
+func charge(id string) error {
+	file, err := os.OpenFile(os.Getenv("CHAOS_FILE"), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(file, id)
+	return errors.Join(err, file.Close())
 }
 
 type lockedBuffer struct {
@@ -111,8 +136,8 @@ func runTest(t *testing.T, name string, test Test) (Report, error) {
 		t.Fatal(err)
 	}
 	var output lockedBuffer
-	test.Output, test.settle = &output, time.Millisecond
-	test.Env = []string{"SELF=" + os.Args[0], "CHAOS_URL=" + stack.Emulator(name).URL(), "CHAOS_FILE=" + filepath.Join(t.TempDir(), "charges"),
+	test.Output, test.settle = &output, cmp.Or(test.settle, time.Millisecond)
+	test.Env = []string{"SELF=" + os.Args[0], "CHAOS_URL=" + stack.Emulator(name).URL(), "CHAOS_ADDRESS=" + stack.Emulator(name).Address(), "CHAOS_FILE=" + filepath.Join(t.TempDir(), "charges"),
 		"AWS_ACCESS_KEY_ID=local", "AWS_SECRET_ACCESS_KEY=local", "AWS_EC2_METADATA_DISABLED=true"}
 	if test.Timeout == 0 {
 		test.Timeout = 5 * time.Minute
@@ -123,6 +148,7 @@ func runTest(t *testing.T, name string, test Test) (Report, error) {
 }
 
 func TestMemoryIsCaughtAndDurableStatePasses(t *testing.T) {
+	t.Parallel()
 	for _, name := range []string{localstack.SQSName, localstack.RabbitMQName} {
 		for role, want := range map[string]error{"memory": ErrCheckFailed, "durable": nil} {
 			t.Run(name+"/"+role, func(t *testing.T) {
@@ -140,11 +166,17 @@ func TestMemoryIsCaughtAndDurableStatePasses(t *testing.T) {
 	}
 }
 
-func TestEarlyAckIsCaughtWithFewAcks(t *testing.T) {
+// The only order has a copy, which must not hide its loss.
+func TestLossOfASingleOrderIsCaught(t *testing.T) {
 	t.Parallel()
-	_, err := runTest(t, localstack.SQSName, Test{Publish: `CHAOS_ROLE=publish-one "$SELF"`, Service: `CHAOS_ROLE=hasty "$SELF"`, Check: `test -s "$CHAOS_FILE"`})
-	if !errors.Is(err, ErrCheckFailed) {
-		t.Errorf("the result is %v", err)
+	for _, role := range []string{"hasty", "marker-first"} {
+		t.Run(role, func(t *testing.T) {
+			t.Parallel()
+			_, err := runTest(t, localstack.SQSName, Test{Publish: `CHAOS_ROLE=publish-one "$SELF"`, Service: "CHAOS_ROLE=" + role + ` "$SELF"`, Check: `test -s "$CHAOS_FILE"`})
+			if !errors.Is(err, ErrCheckFailed) {
+				t.Errorf("the result is %v", err)
+			}
+		})
 	}
 }
 
@@ -174,11 +206,12 @@ func TestServiceOutsideItsGroupGivesNoResult(t *testing.T) {
 }
 
 func TestBrokenCommandsGiveNoResult(t *testing.T) {
+	t.Parallel()
 	for want, test := range map[string]Test{
 		"the publish command: exit status 7":  {Publish: "exit 7", Service: "sleep 600", Check: "true"},
 		"the service failed 5 times in a row": {Service: "exit 9", Check: "true"},
 		"no message was delivered":            {Service: "sleep 600", Check: "true", Timeout: time.Millisecond},
-		"the check command: exit status 127":  {Publish: `CHAOS_ROLE=publish "$SELF"`, Service: `CHAOS_ROLE=durable "$SELF"`, Check: "./missing"},
+		"the check command: exit status 127":  {Publish: `CHAOS_ROLE=publish-one "$SELF"`, Service: `CHAOS_ROLE=durable "$SELF"`, Check: "./missing"},
 	} {
 		t.Run(want, func(t *testing.T) {
 			t.Parallel()

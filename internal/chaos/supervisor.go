@@ -4,22 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
+	"slices"
+	"strconv"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/onceline/onceline/internal/sleep"
 )
 
-// kills lists the kills of a service in their order. Each kill can add one to
-// the delivery count of every prefetched message. Three kills and one expired
-// lease stay within the lowest default delivery limit, which is five in a Kafka
-// share group.
-var kills = []Kind{KillBeforeAck, KillAfterAck, KillBeforeAck}
-
 const (
-	// maxKillGap is the largest number of acks between a start of the service and
-	// its next kill.
-	maxKillGap = 4
 	// maxFailedStarts is the number of consecutive failed starts at which the test ends with an
 	// error. A start has failed if the service exits with an error without having received a
 	// message.
@@ -32,147 +27,136 @@ const (
 var errSurvived = errors.New("a process of the service survived a kill and is still running, because it left the command's process group; " +
 	"run the service in the foreground, and redirect the output of any daemon that it starts")
 
-// supervisor runs the service, kills it at some of its acks, and restarts it.
+// supervisor runs the service, kills it according to a plan, and restarts it.
 type supervisor struct {
-	test   Test
-	random *rand.Rand
+	chaos      *Chaos
+	test       Test
+	publishing atomic.Bool // the publish command is running
 
 	mu         sync.Mutex
-	process    *command // nil while the service is down
-	received   bool     // a message was delivered since the service started
-	killed     bool     // the supervisor has killed this process
-	killsDone  int
-	acksToKill int
-	stopKills  bool
-	lastChange time.Time // of a delivery or a kill
+	current    *process
+	plan       []kill // the kills that remain
+	limited    bool   // each kill counts towards a delivery limit
+	deliveries int
 	lastAck    time.Time
+	killRecord
 }
 
-func newSupervisor(test Test, seed uint64) *supervisor {
-	// The first kill happens at the first ack, because a client that commits
-	// periodically may send only one.
-	return &supervisor{test: test, random: rand.New(rand.NewPCG(seed, 0)), acksToKill: 1}
+// process is one run of the service. The supervisor's mutex guards the fields that change.
+type process struct {
+	*command                  // nil before the first start
+	beforeAck context.Context // ends at the first ack, or with the process
+	acked     context.CancelFunc
+	restarted bool // the previous process was killed
+
+	killedBy Kind
+	lastAck  time.Time       // before the first ack, the time of the first delivery
+	gaps     []time.Duration // the time that each ack took
 }
 
-func (s *supervisor) noteDelivery() {
+func (p *process) received() bool { return !p.lastAck.IsZero() }
+
+func newSupervisor(c *Chaos, test Test) *supervisor {
+	return &supervisor{chaos: c, test: test, current: new(process), plan: slices.Concat(openingKills, laterKills(c.seed))}
+}
+
+// activity is a snapshot of the service.
+type activity struct {
+	deliveries int
+	lastAck    time.Time
+	restarting bool // the service was killed, and has not requested messages since
+	busy       bool
+}
+
+func (s *supervisor) activity() activity {
+	s.mu.Lock()
+	p := s.current
+	a := activity{deliveries: s.deliveries, lastAck: s.lastAck}
+	a.restarting = p.killedBy != "" || p.restarted && !p.received() && !s.chaos.subscribed.Load()
+	s.mu.Unlock()
+	a.busy = p.command != nil && busy(strconv.Itoa(p.pid))
+	return a
+}
+
+func (s *supervisor) start(ctx context.Context) (*process, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.received, s.lastChange = true, time.Now()
-}
-
-// noteAck kills the service if that is due, and reports whether the ack must be lost. The
-// broker has received the ack, but has neither applied it nor responded.
-func (s *supervisor) noteAck(record func(Kind, string)) (lose bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.lastAck = time.Now()
-	if s.killed {
-		// The process may have sent more acks before it died. If its ack was
-		// dropped, drop these too, because a cumulative ack would also settle the
-		// earlier message.
-		return kills[s.killsDone-1] == KillBeforeAck
+	p := &process{restarted: s.current.killedBy != ""}
+	if p.restarted || s.current.command == nil {
+		s.chaos.subscribed.Store(false)
 	}
-	if s.process == nil || !s.received || s.stopKills || s.killsDone == len(kills) {
-		return false
+	var err error
+	if p.command, err = startCommand(s.test.Service, s.test.Env, s.test.Output); err != nil {
+		return nil, err
 	}
-	if s.acksToKill--; s.acksToKill > 0 {
-		return false
-	}
-	// Schedule the next kill. The second kill happens at the first ack after the
-	// restart, because a short test may have no later ack. That kill must not be
-	// missed: it is the only one whose ack is applied, so only it catches a
-	// service that acks before doing its work.
-	if s.acksToKill = 1; s.killsDone > 0 {
-		s.acksToKill += s.random.IntN(maxKillGap)
-	}
-	if !s.process.signal(syscall.SIGKILL) {
-		return false
-	}
-	kind := kills[s.killsDone]
-	s.killed, s.killsDone, s.lastChange = true, s.killsDone+1, time.Now()
-	if kind == KillBeforeAck {
-		record(kind, "the service is killed, and its ack is lost")
-	} else {
-		record(kind, "the service is killed, and its ack is applied")
-	}
-	return kind == KillBeforeAck
-}
-
-// endKills prevents further kills, and reports whether the service was killed at
-// least once.
-func (s *supervisor) endKills() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.stopKills = true
-	return s.killsDone > 0
-}
-
-// quietFor returns how long the service has been idle. sinceChange is the time
-// since the last delivery or kill. sinceAny is the time since the last delivery,
-// kill or ack. Both are zero before the first delivery.
-func (s *supervisor) quietFor() (sinceChange, sinceAny time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.lastChange.IsZero() {
-		return 0, 0
-	}
-	return time.Since(s.lastChange), min(time.Since(s.lastChange), time.Since(s.lastAck))
-}
-
-func (s *supervisor) start() (*command, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	process, err := startCommand(s.test.Service, s.test.Env, s.test.Output)
-	s.process, s.received, s.killed = process, false, false
-	return process, err
-}
-
-// noteExit records that the service's process has exited. It reports whether the
-// supervisor killed the process, and whether the process received a message.
-func (s *supervisor) noteExit() (killed, received bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.process = nil
-	return s.killed, s.received
+	p.beforeAck, p.acked = context.WithCancel(ctx)
+	s.current = p
+	return p, nil
 }
 
 // run keeps the service running until ctx ends, and then stops it. It returns an error if
 // the service can't start, or survives a kill.
 func (s *supervisor) run(ctx context.Context) error {
 	for failures := 0; ; {
-		process, err := s.start()
+		p, err := s.start(ctx)
 		if err != nil {
 			return err
 		}
 		select {
-		case <-process.done:
+		case <-p.done:
 		case <-ctx.Done():
 			s.endKills()
-			process.signal(syscall.SIGTERM)
+			p.signal(syscall.SIGTERM)
 			grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopGrace)
 			defer cancel()
-			_ = process.wait(grace) // the exit status doesn't change the result
+			_ = p.wait(grace) // the exit status doesn't change the result
 		}
-		killed, received := s.noteExit()
-		if killed && process.escaped {
+		p.acked()
+		s.mu.Lock()
+		killed, received := p.killedBy != "", p.received()
+		s.mu.Unlock()
+		if killed && p.escaped {
 			return errSurvived
 		} else if ctx.Err() != nil {
 			return nil
 		}
-		if failures++; received || process.err == nil {
+		if failures++; received || p.err == nil || s.publishing.Load() {
 			failures = 0
 		}
 		if failures == maxFailedStarts {
-			return fmt.Errorf("the service failed %d times in a row before it received a message: %w", failures, process.err)
+			return fmt.Errorf("the service failed %d times in a row before it received a message: %w", failures, p.err)
 		}
 		if !killed {
-			fmt.Fprintf(s.test.Output, "the service ended by itself (%s) and is restarted\n", exitStatus(process.err))
+			fmt.Fprintf(s.test.Output, "the service ended by itself (%s) and is restarted\n", exitStatus(p.err))
 		}
-		select {
-		case <-time.After(restartPause):
-		case <-ctx.Done():
+		if !sleep.For(ctx, restartPause) {
 			return nil
 		}
+		if !killed {
+			continue
+		}
+		s.releaseMessages()
+		if deadline, _ := ctx.Deadline(); time.Until(deadline) < s.test.Timeout*3/5 {
+			s.shortenPlan()
+		}
+	}
+}
+
+// releaseMessages makes the messages of a killed process available to the next one.
+func (s *supervisor) releaseMessages() {
+	for _, t := range s.chaos.brokers {
+		hooks := t.hooks.Load()
+		if hooks.Release != nil {
+			limit, err := hooks.Release()
+			if err != nil {
+				fmt.Fprintf(s.test.Output, "the leases on %s could not be ended, and have to expire: %v\n", t.emulator.Name(), err)
+			}
+			if limit > 0 {
+				s.limitKills(limit)
+			}
+		}
+		hooks.Killed.Store(false)
+		hooks.Restarted.Store(true)
 	}
 }
 

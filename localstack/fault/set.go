@@ -3,6 +3,8 @@ package fault
 import (
 	"sync"
 	"sync/atomic"
+
+	"github.com/onceline/onceline/internal/chaoshook"
 )
 
 // Set holds the active faults of one emulator. The zero value is ready for use, and all
@@ -16,9 +18,20 @@ type Set struct {
 	Clocked bool
 
 	deviator atomic.Pointer[Deviator]
+	hooks    atomic.Pointer[chaoshook.Hooks]
 
 	list atomic.Pointer[[]*Injection]
 	mu   sync.Mutex // serialises writers
+}
+
+func init() {
+	chaoshook.Of = func(faults any) *chaoshook.Hooks {
+		hooks := &faults.(*Set).hooks
+		if hooks.Load() == nil {
+			hooks.CompareAndSwap(nil, new(chaoshook.Hooks))
+		}
+		return hooks.Load()
+	}
 }
 
 // Inject activates f, unless f is invalid or refuse is not nil. An emulator passes refuse

@@ -17,6 +17,9 @@ import (
 	"errors"
 	"net"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/onceline/onceline/internal/chaoshook"
 	"github.com/onceline/onceline/localstack/fault"
 	"github.com/onceline/onceline/localstack/internal/config"
 	"github.com/onceline/onceline/localstack/internal/emulator"
@@ -108,13 +111,17 @@ func open(ctx context.Context, b emulator.Backend, c *config.Kafka, groups *kafk
 	}
 	p := &kafkaproxy.Proxy{Faults: &e.Faults, Trace: &e.Tracer, Groups: groups, SASL: c.User != "", Brokers: e.Addresses}
 	p.Rewrite = responseRewriters(p.Topic)
-	p.EditBatches = restoreAppendTimeFlags
 	p.EvictFetchSessions = true
+	p.Rewrite[kmsg.OffsetFetch] = (&newGroups{hooks: chaoshook.Of(&e.Faults)}).startAtBeginning
+	p.EditBatches, p.FirstRecord = restoreAppendTimeFlags, firstRecord
 	if err := e.Listen(proxy.Place{Network: c.Network, Host: c.Host, Advertise: c.AdvertisedHost}, c.ProxyPort, c.Brokers, dial, func(l *proxy.Link) { kafkaproxy.Serve(l, p) }); err != nil {
 		return nil, err
 	}
-	if embedded, ok := b.(*backend); ok && c.Setup != nil {
-		e.Setup = embedded.setup
+	if embedded, ok := b.(*backend); ok {
+		e.OnRelease(embedded.evictMembers)
+		if c.Setup != nil {
+			e.Setup = embedded.setup
+		}
 	}
 	c.Advertise = e.Addresses()
 	return e, e.Open(ctx, c.DataDir)

@@ -99,8 +99,11 @@ func open(ctx context.Context, b emulator.Backend, c *config.NATS, dial func(net
 	if err != nil {
 		return nil, err
 	}
-	if embedded, ok := b.(*backend); ok && c.Setup != nil {
-		e.Setup = embedded.setup
+	if embedded, ok := b.(*backend); ok {
+		e.OnRelease(embedded.releaseLeases)
+		if c.Setup != nil {
+			e.Setup = embedded.setup
+		}
 	}
 	c.Advertise = e.Addresses()[0]
 	return e, e.Open(ctx, c.DataDir)

@@ -1,6 +1,11 @@
 package pubsub
 
-import "github.com/onceline/onceline/localstack/fault"
+import (
+	"maps"
+	"slices"
+
+	"github.com/onceline/onceline/localstack/fault"
+)
 
 func (q *subscription) deviates(d fault.Deviation, it *item) bool {
 	return q.server.faults.Deviates(d, fault.Site{Entity: idOf(q.cfg.Name), Message: it.msg.MessageId,
@@ -31,4 +36,19 @@ func (q *subscription) dropsAck(it *item) bool {
 	}
 	q.failDelivery(it, true)
 	return true
+}
+
+// releaseLeases implements chaoshook.Hooks.Release.
+func (s *Server) releaseLeases() (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, q := range s.subs {
+		for _, lease := range slices.Sorted(maps.Keys(q.leases)) {
+			if it := q.leases[lease]; it != nil && it.state == held {
+				it.attempts = max(it.attempts-1, 1)
+				q.failDelivery(it, true)
+			}
+		}
+	}
+	return 0, nil
 }

@@ -50,7 +50,7 @@ func (c *consumer) deliver(it item) {
 	if ch.c.s.faults.Armed() != nil && ch.loseDelivery(amqp.BasicDeliver, c.q, it.message) {
 		return
 	}
-	ch.noteDelivery(c.q, it)
+	ch.noteDelivery(c.q, it, c.noAck)
 	props := it.deliveryProperties(c.q, false)
 	ch.c.sendLocked(func(b []byte) []byte {
 		start := len(b)
@@ -241,7 +241,7 @@ func (ch *channel) get(d *amqp.Decoder) *exception {
 	if ch.c.s.faults.Armed() != nil && ch.loseDelivery(amqp.BasicGetOk, q, it.message) {
 		return nil
 	}
-	ch.noteDelivery(q, it)
+	ch.noteDelivery(q, it, noAck)
 	ch.send(amqp.BasicGetOk, func(b []byte) []byte {
 		b = binary.BigEndian.AppendUint64(b, tag)
 		b = appendBool(b, it.redelivered)

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/onceline/onceline/internal/chaoshook"
 	"github.com/onceline/onceline/localstack/fault"
 	"github.com/onceline/onceline/localstack/rabbitmq/amqp"
 )
@@ -163,7 +165,7 @@ func (ch *channel) publishUnderFault(m *message, mandatory, immediate bool, size
 		return slices.ContainsFunc(queues, func(q *queue) bool { return q.name == name })
 	}
 	api := amqp.BasicPublish.String()
-	inj := ch.c.matchFault(ch.confirms.on, fault.Publish.Ops(), api, concerns)
+	inj := ch.c.matchFault(ch.confirms.on || chaoshook.Of(ch.c.s.faults).Publishing.Load(), fault.Publish.Ops(), api, concerns)
 	if inj == nil {
 		return ch.acceptPublish(m, mandatory, immediate, size, nil)
 	}
@@ -176,6 +178,14 @@ func (ch *channel) publishUnderFault(m *message, mandatory, immediate bool, size
 			ch.confirms.next++
 		}
 	case fault.LoseResponse:
+		if !ch.confirms.on { // the test's publisher won't retry, so store the copy for it
+			second := *m
+			if e = ch.acceptPublish(m, mandatory, immediate, size, nil); e == nil {
+				e = ch.acceptPublish(&second, false, immediate, size, nil)
+			}
+			inj.Answered(e == nil)
+			return e
+		}
 		if e = ch.acceptPublish(m, mandatory, immediate, size, inj); e != nil {
 			inj.Answered(false)
 		}
@@ -200,11 +210,28 @@ func (ch *channel) publishUnderFault(m *message, mandatory, immediate bool, size
 }
 
 // noteDelivery reports a delivery to the fault set's deviator. It names the
-// queue as [Server.Entities] does.
-func (ch *channel) noteDelivery(q *queue, it item) {
-	if ch.c.s.faults.HasDeviator() {
+// queue as [Server.Entities] does. The test of a service ignores deliveries
+// without acks from temporary queues, which carry heartbeats and replies.
+func (ch *channel) noteDelivery(q *queue, it item, noAck bool) {
+	transient := noAck && (q.autoDelete || q.owner != nil)
+	if ch.c.s.faults.HasDeviator() && !(transient && chaoshook.Of(ch.c.s.faults).Testing.Load()) {
 		ch.c.s.faults.NoteDelivery(strings.TrimPrefix(q.v.name+"/", "//")+q.name, it.redelivered)
 	}
+}
+
+// retryQueue implements chaoshook.Hooks.Delayed. It finds a queue whose first message will
+// expire into a dead-letter exchange.
+func (s *Server) retryQueue(d time.Duration) (name string) {
+	s.runTurn(func() {
+		for _, v := range s.vhosts {
+			for _, q := range v.queues {
+				if q.deadLetters && q.count > 0 && q.expiryAt != 0 && q.expiryAt < s.clock.Now().Add(d).UnixNano() {
+					name = max(name, q.name)
+				}
+			}
+		}
+	})
+	return name
 }
 
 // loseDelivery reports whether a fault drops a message that is about to be

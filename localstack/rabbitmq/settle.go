@@ -1,6 +1,9 @@
 package rabbitmq
 
-import "github.com/onceline/onceline/localstack/rabbitmq/amqp"
+import (
+	"github.com/onceline/onceline/internal/chaoshook"
+	"github.com/onceline/onceline/localstack/rabbitmq/amqp"
+)
 
 // settlement is the outcome of a delivery.
 type settlement uint8
@@ -150,7 +153,7 @@ func (q *queue) requeue(it item, count bool) {
 	it.redelivered = true
 	if q.quorum {
 		it.acquired++
-		if count {
+		if count && (it.deliveries == 0 || !chaoshook.Of(q.v.s.faults).Killed.Load()) { // see Hooks.Release
 			it.deliveries++
 		}
 		if q.deliveryLimit >= 0 && int64(it.deliveries) > q.deliveryLimit {

@@ -38,3 +38,30 @@ func (ss *session) mayExpire() bool {
 	}
 	return true
 }
+
+// releaseLeases implements chaoshook.Hooks.Release. Sessions end with their connection.
+func (s *Server) releaseLeases() (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := s.clock.Now()
+	for _, q := range s.queues {
+		for m := q.locked.head; m != nil; m = q.locked.head {
+			q.releaseMessage(m, m.count == 0, now)
+		}
+		q.deliverReady(now)
+	}
+	return 0, nil
+}
+
+// delayedTopic implements chaoshook.Hooks.Delayed. A queue counts its scheduled messages as
+// backlog, but a subscription doesn't count those of its topic.
+func (s *Server) delayedTopic(d time.Duration) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, t := range s.topics {
+		if q := t.waiting; q.all.n > 0 && len(q.scheduled) > 0 && q.scheduled[0].at.Sub(s.clock.Now()) < d {
+			return t.path
+		}
+	}
+	return ""
+}

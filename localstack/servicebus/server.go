@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/onceline/onceline/internal/chaoshook"
 	"github.com/onceline/onceline/localstack/clock"
 	"github.com/onceline/onceline/localstack/fault"
 	"github.com/onceline/onceline/localstack/internal/quota"
@@ -84,6 +85,8 @@ func New(options ...Option) *Server {
 	}
 	s.created = s.clock.Now()
 	s.http = newHTTPFront(s)
+	hooks := chaoshook.Of(&s.faults)
+	hooks.Release, hooks.Delayed = s.releaseLeases, s.delayedTopic
 	return s
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/onceline/onceline/internal/chaoshook"
 	"github.com/onceline/onceline/localstack/fault"
 	"github.com/onceline/onceline/localstack/servicebus/amqp"
 )
@@ -59,6 +60,9 @@ func (ch *channel) handleTransfer(fields *amqp.Fields, payload []byte) error {
 		return e.Condition == ""
 	}
 	if inj, _ := s.faults.StrikeBatch(fault.Publish.Ops(), "transfer", pathMatcher(l.target.name()), len(ms)); inj != nil {
+		if inj.Fault().Kind == fault.LoseResponse && chaoshook.Of(&s.faults).Publishing.Load() {
+			ms = ms[:min(len(ms), 1)]
+		}
 		s.injectFaultLocked(inj, ch.c, apply, func(code int) {
 			if !l.gone {
 				ch.sendDisposition(amqp.RoleReceiver, t.DeliveryID, amqp.Rejected(errorFor(code)))

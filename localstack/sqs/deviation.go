@@ -1,6 +1,11 @@
 package sqs
 
-import "github.com/onceline/onceline/localstack/fault"
+import (
+	"slices"
+	"time"
+
+	"github.com/onceline/onceline/localstack/fault"
+)
 
 func (q *queue) deviates(d fault.Deviation, m *message) bool {
 	return q.server.faults.Deviates(d, fault.Site{Entity: q.name, Message: m.id, Ordered: q.fifo})
@@ -41,4 +46,39 @@ func (q *queue) expiresEarly(m *message, now int64) bool {
 	m.visibleAt, m.leaseEnds = now, now
 	q.show(m)
 	return true
+}
+
+// releaseLeases implements chaoshook.Hooks.Release.
+func (s *Server) releaseLeases() (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := s.now()
+	for _, q := range s.queues {
+		for _, m := range slices.Clone(q.hidden.items) {
+			if m.state != inFlight {
+				continue
+			}
+			if m.receives > 1 {
+				m.receives--
+				m.count--
+			}
+			m.visibleAt, m.leaseEnds = now, now
+			q.show(m)
+		}
+		q.notifyWaiters(now)
+	}
+	return 0, nil
+}
+
+// delayedQueue implements chaoshook.Hooks.Delayed. It skips the queues that no consumer has
+// polled.
+func (s *Server) delayedQueue(d time.Duration) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, q := range s.queues {
+		if q.polled && q.nDelayed > 0 && q.hidden.top().visibleAt < s.now()+int64(d) {
+			return q.name
+		}
+	}
+	return ""
 }

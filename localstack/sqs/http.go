@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/onceline/onceline/internal/chaoshook"
 	"github.com/onceline/onceline/localstack/fault"
 )
 
@@ -174,6 +175,12 @@ func (s *Server) applyWithFaults(c *call, in *request, apply func() *apiError) (
 		}
 		return v, err
 	case fault.LoseResponse:
+		if f.Op == fault.Publish && chaoshook.Of(&s.faults).Publishing.Load() {
+			in.injected = map[int]*apiError{}
+			for n := 1; n < size; n++ {
+				in.injected[n] = injectedError(0)
+			}
+		}
 		err := apply()
 		if c.alive() {
 			i.Answered(err == nil && in.done != 0)

@@ -21,6 +21,7 @@ type queue struct {
 	changed int64
 	purged  int64
 	deleted bool
+	polled  bool // a consumer has tried to receive from the queue
 
 	limiters limiters
 

@@ -68,6 +68,7 @@ func badVisibility(n int) *apiError {
 // the client disconnects in that time, receiveLocked takes no message, because
 // the message would stay hidden with no consumer to handle it.
 func (s *Server) receiveLocked(c *call, q *queue, a receiveParams) ([]delivery, *apiError) {
+	q.polled = true
 	now := s.now()
 	q.applyTimeouts(now)
 	if a.attempt != "" {

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/onceline/onceline/internal/chaoshook"
 	"github.com/onceline/onceline/localstack/clock"
 	"github.com/onceline/onceline/localstack/fault"
 	"github.com/onceline/onceline/localstack/internal/warn"
@@ -120,6 +121,8 @@ func New(options ...Option) *Server {
 		servers: map[*http.Server]struct{}{},
 		conns:   map[net.Conn]struct{}{},
 	}
+	hooks := chaoshook.Of(&s.faults)
+	hooks.Release, hooks.Delayed = s.releaseLeases, s.delayedQueue
 	for _, o := range options {
 		o(s)
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/onceline/onceline/internal/chaoshook"
 	"github.com/onceline/onceline/localstack/fault"
 	"github.com/onceline/onceline/localstack/internal/proxy"
 )
@@ -274,6 +275,17 @@ func (e *Core) Reset(ctx context.Context, forget func()) error {
 		e.setupFaults(&e.Faults)
 	}
 	return e.startAgainLocked(ctx, "reset", err, e.Setup)
+}
+
+// OnRelease sets chaoshook.Hooks.Release to f, which never runs during a restart.
+func (e *Core) OnRelease(f func() (int, error)) {
+	chaoshook.Of(&e.Faults).Release = func() (int, error) {
+		if err := e.Lock(); err != nil {
+			return 0, err
+		}
+		defer e.Unlock()
+		return f()
+	}
 }
 
 // SetupFaults calls f with the broker's fault set now, and again after each

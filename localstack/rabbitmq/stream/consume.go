@@ -3,6 +3,8 @@ package stream
 import (
 	"fmt"
 	"slices"
+
+	"github.com/onceline/onceline/internal/chaoshook"
 )
 
 // subscription is a consumer of one stream on one connection.
@@ -58,9 +60,18 @@ func (c *conn) decodeSubscribe(f *frame) requestAction {
 	}
 }
 
+// adjustStart treats a tested service as if it had subscribed before the first publish, until
+// it has been able to store an offset.
+func (s *Server) adjustStart(p offsetSpec) offsetSpec {
+	if hooks := chaoshook.Of(&s.faults); p.kind == specNext && hooks.Testing.Load() && !hooks.Acked.Load() {
+		p.kind = specFirst
+	}
+	return p
+}
+
 // startAtLocked starts delivery at position p.
 func (sub *subscription) startAtLocked(p offsetSpec) {
-	sub.next = sub.stream.startOffset(p)
+	sub.next = sub.stream.startOffset(sub.conn.server.adjustStart(p))
 	sub.active = true
 	sub.stream.subs[sub] = struct{}{}
 	sub.conn.wake()

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/onceline/onceline/internal/chaoshook"
 	"github.com/onceline/onceline/localstack/fault"
 )
 
@@ -124,6 +125,9 @@ func (c *conn) injectFault(f *frame, do requestAction, i *fault.Injection) bool 
 		return false
 	case fault.LoseRequest:
 	case fault.LoseResponse:
+		if chaoshook.Of(&s.faults).Publishing.Load() {
+			f.entries = min(f.entries, 1)
+		}
 		s.mu.Lock()
 		before := len(c.pending)
 		ok := do()

@@ -85,7 +85,7 @@ func (l Log) Since(age string) (uint64, bool) {
 func (l Log) find(p offsetSpec) uint64 {
 	l.server.mu.Lock()
 	defer l.server.mu.Unlock()
-	return l.stream.startOffset(p)
+	return l.stream.startOffset(l.server.adjustStart(p))
 }
 
 // Record is a stored message. Data must not be changed.

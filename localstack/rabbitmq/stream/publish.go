@@ -128,7 +128,7 @@ func (c *conn) decodePublish(f *frame) requestAction {
 	if len(entries) > 0 && c.server.opts.tracer() != nil {
 		f.what = fmt.Sprintf("%d entries, IDs %d to %d", len(entries), entries[0].id, entries[len(entries)-1].id)
 	}
-	return func() bool { return c.publishLocked(id, entries) }
+	return func() bool { return c.publishLocked(id, entries[:f.entries]) }
 }
 
 // publishLocked stores the entries and confirms all of them, including the

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/onceline/onceline/internal/chaoshook"
 	"github.com/onceline/onceline/localstack/fault"
 )
 
@@ -159,6 +160,21 @@ func (k *Proxy) eachCommitLocked(req *kmsg.OffsetCommitRequest, f func(at topicP
 	}
 }
 
+// isIdleCommit reports whether r is a tested service's commit that advances no offset. Such a
+// commit must not use up a kill. Call it after applyDeviations.
+func (k *Proxy) isIdleCommit(r *kafkaRequest) bool {
+	if r.key != keyOffsetCommit || !chaoshook.Of(k.Faults).Testing.Load() {
+		return false
+	}
+	req, idle := r.decode().(*kmsg.OffsetCommitRequest)
+	if idle {
+		k.progress.lock()
+		defer k.progress.mu.Unlock()
+		k.eachCommitLocked(req, func(_ topicPartition, c *commitState, offset int64) { idle = idle && offset <= c.previous })
+	}
+	return idle
+}
+
 // maxOffers limits how often the deviator is consulted for one range of
 // offsets, because a client can commit any offset.
 const maxOffers = 1 << 14
@@ -199,8 +215,8 @@ func (k *Proxy) noteLostCommit(r *kafkaRequest) {
 
 // noteDeliveries reports the records in a fetch response to the deviator. A
 // fetched record counts as redelivered only if a commit that covered it was
-// lost. Other repeats come from another group, or from a client that has
-// discarded its prefetched records.
+// lost, or if the consumer was killed. Other repeats come from another group,
+// or from a client that has discarded its prefetched records.
 func (k *Proxy) noteDeliveries(frame []byte, open openRequest) {
 	if open.key != keyFetch && open.key != keyShareFetch || !k.Faults.HasDeviator() {
 		return
@@ -248,7 +264,7 @@ func (k *Proxy) noteBatchesLocked(at topicPartition, batches []byte) {
 			if offset >= f.next {
 				f.next = offset + 1
 				k.Faults.NoteDelivery(at.topic, false)
-			} else if offset >= f.lostFrom && offset < f.lostTo {
+			} else if offset >= f.lostFrom && offset < f.lostTo || chaoshook.Of(k.Faults).Restarted.Load() {
 				f.lostFrom = offset + 1
 				k.Faults.NoteDelivery(at.topic, true)
 			}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/onceline/onceline/internal/chaoshook"
 	"github.com/onceline/onceline/localstack/fault"
 	"github.com/onceline/onceline/localstack/internal/proxy"
 )
@@ -62,13 +63,7 @@ func splitProduce(i *fault.Injection, r *kafkaRequest, frame []byte, entry int) 
 			if req.Topics[ti].Partitions = slices.Delete(t.Partitions, pi, pi+1); len(t.Partitions) == 1 {
 				req.Topics = slices.Delete(req.Topics, ti, ti+1)
 			}
-			rest := bytes.Clone(frame[:len(frame)-len(r.body)])
-			if req.IsFlexible() {
-				rest = append(rest, 0) // no tagged fields
-			}
-			rest = req.AppendTo(rest)
-			binary.BigEndian.PutUint32(rest, uint32(len(rest)-4))
-			return &partialProduce{i, rest, kmsg.ProduceResponseTopic{Topic: t.Topic, TopicID: t.TopicID, Partitions: []kmsg.ProduceResponseTopicPartition{result}}}
+			return &partialProduce{i, reencode(r, frame), kmsg.ProduceResponseTopic{Topic: t.Topic, TopicID: t.TopicID, Partitions: []kmsg.ProduceResponseTopicPartition{result}}}
 		}
 	}
 	return nil
@@ -102,4 +97,32 @@ func (p *partialProduce) complete(frame []byte, version int16) []byte {
 		resp.Topics[n].Partitions = append(resp.Topics[n].Partitions, p.failed.Partitions...)
 	}
 	return kafkaFrame(resp, frame[4:8])
+}
+
+// reencode returns the frame of a request whose decoded form was changed.
+func reencode(r *kafkaRequest, frame []byte) []byte {
+	req := r.decode()
+	changed := bytes.Clone(frame[:len(frame)-len(r.body)])
+	if req.IsFlexible() {
+		changed = append(changed, 0) // no tagged fields
+	}
+	changed = req.AppendTo(changed)
+	binary.BigEndian.PutUint32(changed, uint32(len(changed)-4))
+	return changed
+}
+
+// trimProduce returns the frame of a produce request with only its first record, if
+// chaoshook.Hooks.Publishing requires that. Otherwise it returns nil.
+func (k *Proxy) trimProduce(i *fault.Injection, r *kafkaRequest, frame []byte) []byte {
+	if !i.Fault().Cut || !chaoshook.Of(k.Faults).Publishing.Load() {
+		return nil
+	}
+	req, ok := r.decode().(*kmsg.ProduceRequest)
+	if !ok || len(req.Topics) == 0 || len(req.Topics[0].Partitions) == 0 {
+		return nil
+	}
+	topic := &req.Topics[0]
+	req.Topics, topic.Partitions = req.Topics[:1], topic.Partitions[:1]
+	topic.Partitions[0].Records = k.FirstRecord(topic.Partitions[0].Records)
+	return reencode(r, frame)
 }

@@ -43,6 +43,8 @@ type Proxy struct {
 	// EvictFetchSessions makes a fetch session end with its connection, so that none outlives
 	// the broker (KAF-F-730).
 	EvictFetchSessions bool
+	// FirstRecord shortens a record batch, for chaoshook.Hooks.Publishing.
+	FirstRecord func(batch []byte) []byte
 
 	topics   sync.Map // [16]byte → string, learned from responses
 	progress groupProgress
@@ -65,6 +67,7 @@ type kafkaLink struct {
 
 	held    *fault.Injection // the fault that delays the next request; used only by the request goroutine
 	partial *partialProduce  // replaces the next request; used only by the request goroutine
+	trimmed []byte           // replaces the next request, and all later ones are dropped; used only by the request goroutine
 	session map[string]map[[16]byte]struct{}
 
 	hasFetchSession bool // the client has opened one on this link; used only by the request goroutine
@@ -143,6 +146,11 @@ func (k *kafkaLink) handleRequest(b []byte) (int, proxy.Action) {
 	}
 	frame := b[:size]
 	r := parseKafkaRequest(frame)
+	if k.trimmed != nil {
+		k.toServer.Write(k.trimmed)
+		k.trimmed = k.trimmed[:0]
+		return size, proxy.Drop
+	}
 	if k.partial != nil {
 		return size, k.sendPartial(&r)
 	}
@@ -161,7 +169,7 @@ func (k *kafkaLink) handleRequest(b []byte) (int, proxy.Action) {
 		return size, proxy.Drop
 	}
 	for _, i := range k.Faults.Armed() {
-		if !k.faultMatches(i, &r, open.group) {
+		if !k.faultMatches(i, &r, open.group) || k.isIdleCommit(&r) {
 			continue
 		}
 		entry, ok := i.TakeEntry(r.entries())
@@ -172,6 +180,9 @@ func (k *kafkaLink) handleRequest(b []byte) (int, proxy.Action) {
 		case fault.LoseResponse:
 			open.lost = i
 			k.addOpenRequest(open)
+			if k.trimmed = k.trimProduce(i, &r, frame); k.trimmed != nil {
+				return size, proxy.FlushFirst
+			}
 			return size, proxy.Forward
 		case fault.Delay:
 			k.held = i

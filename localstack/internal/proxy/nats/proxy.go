@@ -14,6 +14,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/onceline/onceline/internal/chaoshook"
 	"github.com/onceline/onceline/localstack/fault"
 	"github.com/onceline/onceline/localstack/internal/proxy"
 )
@@ -34,6 +35,7 @@ type natsLink struct {
 	subs map[string]string // sid → pattern; used only by the request goroutine
 
 	lostAcks map[string]int // ack subject → repeats still to drop; used only by the request goroutine
+	closing  bool           // drop further publishes (chaoshook.Hooks.Publishing); used only by the request goroutine
 
 	maxPayload atomic.Int64 // from the server's INFO; 0 until that has arrived
 
@@ -157,6 +159,12 @@ func (n *natsLink) requestAction(f *natsFrame, raw []byte) proxy.Action {
 	if op == fault.Settle.Ops() && n.losesAck(f) {
 		return proxy.Drop
 	}
+	if op == fault.Settle.Ops() && chaoshook.Of(n.faults).Testing.Load() && (bytes.HasPrefix(f.payload, server.AckProgress) || bytes.HasPrefix(f.payload, server.AckNak)) {
+		return proxy.Forward // a lease extension or a nack must not use up a kill
+	}
+	if op == fault.Publish.Ops() && n.closing {
+		return proxy.Drop
+	}
 	for _, i := range armed {
 		if !i.Fault().Op.Covers(op) || !matchNATS(i, f.subject) {
 			continue
@@ -186,6 +194,7 @@ func (n *natsLink) injectFault(i *fault.Injection, op fault.Ops, f *natsFrame, r
 	}
 	switch i.Fault().Kind {
 	case fault.LoseResponse:
+		n.closing = i.Fault().Cut && chaoshook.Of(n.faults).Publishing.Load()
 		n.mu.Lock()
 		n.lost[string(f.reply)] = i
 		n.waiting.Store(int32(len(n.lost)))

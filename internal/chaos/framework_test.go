@@ -1,0 +1,92 @@
+//go:build unix
+
+package chaos
+
+import (
+	"errors"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/onceline/onceline/localstack"
+)
+
+// amqpRoles are the roles that use RabbitMQ as frameworks do.
+var amqpRoles = map[string]func(*amqp.Channel) error{
+	"fan-out": func(ch *amqp.Channel) error { // without confirms
+		return errors.Join(ch.Publish("amq.fanout", "", false, false, amqp.Publishing{Body: []byte("order")}), ch.Close())
+	},
+	"framework": consumeWithRetryQueue,
+	"auto-ack": func(ch *amqp.Channel) error {
+		orders, err := consumeOwnQueue(ch, true)
+		if err == nil {
+			for range orders {
+			}
+		}
+		return err
+	},
+}
+
+func playAMQPRole(role func(*amqp.Channel) error) error {
+	conn, err := amqp.Dial("amqp://guest:guest@" + os.Getenv("CHAOS_ADDRESS"))
+	if err != nil {
+		return err
+	}
+	ch, err := conn.Channel()
+	if err != nil {
+		return err
+	}
+	return role(ch)
+}
+
+func consumeOwnQueue(ch *amqp.Channel, autoAck bool) (<-chan amqp.Delivery, error) {
+	_, err := ch.QueueDeclare("billing", true, false, false, false, nil)
+	if err = errors.Join(err, ch.QueueBind("billing", "", "amq.fanout", false, nil)); err != nil {
+		return nil, err
+	}
+	return ch.Consume("billing", "", autoAck, false, false, false, nil)
+}
+
+// consumeWithRetryQueue charges each order after one pass through a retry queue, and sends
+// itself heartbeats.
+func consumeWithRetryQueue(ch *amqp.Channel) error {
+	_, retryErr := ch.QueueDeclare("retry", true, false, false, false, amqp.Table{"x-message-ttl": 2000, "x-dead-letter-exchange": "amq.fanout"})
+	own, ownErr := ch.QueueDeclare("", false, true, true, false, nil)
+	orders, ordersErr := consumeOwnQueue(ch, false)
+	beats, err := ch.Consume(own.Name, "", true, false, false, false, nil)
+	for err = errors.Join(retryErr, ownErr, ordersErr, err); err == nil; {
+		select {
+		case <-beats:
+		case <-time.After(30 * time.Millisecond):
+			err = ch.Publish("", own.Name, false, false, amqp.Publishing{})
+		case d := <-orders:
+			if d.Headers["x-death"] == nil {
+				err = ch.Publish("", "retry", false, false, amqp.Publishing{Body: d.Body})
+			} else if !charged(string(d.Body)) {
+				err = charge(string(d.Body))
+			}
+			err = errors.Join(err, d.Ack(false))
+		}
+	}
+	return err
+}
+
+func TestOwnQueueRetryQueueAndHeartbeatsPass(t *testing.T) {
+	t.Parallel()
+	_, err := runTest(t, localstack.RabbitMQName, Test{Publish: `CHAOS_ROLE=fan-out "$SELF"`, Service: `CHAOS_ROLE=framework "$SELF"`, Check: `test "$(cat "$CHAOS_FILE")" = order`,
+		settle: 3 * pollPause}) // one poll can miss a message that is moving between the queues
+	if err != nil {
+		t.Error(err)
+	}
+}
+
+func TestServiceWithoutAcksCannotPass(t *testing.T) {
+	t.Parallel()
+	_, err := runTest(t, localstack.RabbitMQName, Test{Publish: `CHAOS_ROLE=fan-out "$SELF"`, Service: `CHAOS_ROLE=auto-ack "$SELF"`, Check: "true"})
+	if err == nil || errors.Is(err, ErrCheckFailed) || !strings.Contains(err.Error(), "sent no ack") {
+		t.Errorf("the result is %v", err)
+	}
+}
