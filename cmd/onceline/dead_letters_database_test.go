@@ -28,7 +28,7 @@ func databaseWithDeadLetters(t *testing.T) string {
 	}
 	err = table.Transact(t.Context(), func(tx *sql.Tx) (err error) {
 		for i := range 120 {
-			for group, cause := range map[string]error{"billing": fmt.Errorf("no customer c-10%d", i), "shipping": errors.New("two\nlines")} {
+			for group, cause := range map[string]error{"billing": fmt.Errorf("no customer c-10%d", i), "shipping": errors.New("two\nlines token=abc")} {
 				row := failed.NewRow("orders/"+group, broker.Message{ID: fmt.Sprint("m", i), Key: "k1", Body: []byte("wrong")})
 				if _, err := table.Add(t.Context(), tx, row, failed.Result{Err: cause, Dead: true}); err != nil {
 					return err
@@ -83,7 +83,7 @@ func TestDeadLettersInADatabaseAreRepaired(t *testing.T) {
 	command(1, "retry of 1 message onceline: --id missing matched no message", "redrive --group billing --id m7 --id missing")
 	command(0, "retry of 119 messages", "redrive --reason", "no customer *")
 	command(0, "retry of 0 messages", "redrive --reason", "no customer *")
-	command(0, "deleted 120 messages", `delete --reason two\nlines`)
+	command(0, "deleted 120 messages", "delete --reason", `two\nlines token=***`) // as the console shows it
 	command(0, "listed 0 messages", "list")
 }
 

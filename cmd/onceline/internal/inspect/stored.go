@@ -16,6 +16,7 @@ import (
 	"github.com/onceline/onceline/cmd/onceline/internal/cli"
 	"github.com/onceline/onceline/cmd/onceline/internal/messages"
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/console"
 	"github.com/onceline/onceline/internal/failed"
 )
 
@@ -71,9 +72,9 @@ func (s Stored) Run(ctx context.Context, table *failed.Table, command string) er
 	})
 }
 
-func (s Stored) selects(d failed.DeadLetter) bool {
+func (s Stored) selects(d failed.DeadLetter, hasTitle func(reason string) bool) bool {
 	return (len(s.IDs) == 0 || slices.Contains(s.IDs, d.ID)) && !d.FailedAt.Before(s.Since) && (s.Before.IsZero() || d.FailedAt.Before(s.Before)) &&
-		(strings.Contains(d.Error, s.Reason) || strings.Contains(d.Reason, s.Reason) || cli.OneLine(d.Reason) == s.Reason)
+		(strings.Contains(d.Error, s.Reason) || strings.Contains(d.Reason, s.Reason) || cli.OneLine(d.Reason) == s.Reason || hasTitle(d.Reason))
 }
 
 // scan passes the selected dead letters to apply, oldest first and in pages that are not empty.
@@ -82,6 +83,7 @@ func (s Stored) scan(ctx context.Context, table *failed.Table, totals io.Writer,
 	if len(s.IDs) == 1 {
 		s.Scope.ID = s.IDs[0]
 	}
+	hasTitle := console.TitleMatcher(s.Reason)
 	var done atomic.Int64
 	var selected, after int64
 	unmatched, limited := slices.Clone(s.IDs), false
@@ -90,7 +92,7 @@ func (s Stored) scan(ctx context.Context, table *failed.Table, totals io.Writer,
 		var page, chosen []failed.DeadLetter
 		page, err = table.List(ctx, s.Scope, after, storedPageSize)
 		for _, d := range page {
-			if after = d.Seq; !s.selects(d) {
+			if after = d.Seq; !s.selects(d, hasTitle) {
 				continue
 			}
 			if limited = s.Limit > 0 && selected == s.Limit; limited {
