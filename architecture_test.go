@@ -181,15 +181,21 @@ func TestRootPackageLinksNoAdapterAndNoDatabaseDriver(t *testing.T) {
 // "go mod tidy" also downloads the imports of each dependency's tests. So neither the
 // quickstart nor those tests may need another broker's SDK, or OpenTelemetry.
 func TestQuickstartNeedsOnlyNATS(t *testing.T) {
-	args := []string{"-test"}
-	for _, d := range list(t, "./examples/quickstart")[0].Deps {
+	checkDownloads(t, "./examples/quickstart", "go.opentelemetry.io/")
+}
+
+func TestRootPackageNeedsNoBrokerSDK(t *testing.T) { checkDownloads(t, ".", "github.com/nats-io/") }
+
+func checkDownloads(t *testing.T, pkg, alsoUnwanted string) {
+	args := []string{"-test", pkg}
+	for _, d := range list(t, pkg)[0].Deps {
 		if strings.HasPrefix(d, module) {
 			args = append(args, d)
 		}
 	}
 	for _, p := range list(t, args...) {
 		for _, d := range p.Deps {
-			for _, heavy := range []string{"github.com/twmb/", "github.com/aws/", "github.com/Azure/", "github.com/rabbitmq/", "google.golang.org/", "go.opentelemetry.io/"} {
+			for _, heavy := range []string{"github.com/twmb/", "github.com/aws/", "github.com/Azure/", "github.com/rabbitmq/", "google.golang.org/", alsoUnwanted} {
 				if strings.HasPrefix(d, heavy) {
 					t.Fatalf("%s needs %s", p.ImportPath, d)
 				}
