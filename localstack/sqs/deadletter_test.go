@@ -88,7 +88,7 @@ func TestFIFODeadLetter(t *testing.T) {
 		w.wantCode(w.delete(url, old), "InvalidParameterValue") // its lease is over, as the message was nacked
 		time.Sleep(50 * time.Second)
 		m := w.receive(dlq, 1)[0]
-		w.want("group and ID stay", m.Attributes["MessageGroupId"]+m.Attributes["MessageDeduplicationId"], "gid")
+		w.want("the group stays, and the dedup ID is the message ID", m.Attributes["MessageGroupId"]+m.Attributes["MessageDeduplicationId"], "g"+*old.MessageId) // SQS-F-740
 		w.send(url, "again", in("g", "id"))
 		w.want("the ID is remembered by the source", w.counts(url)[0], "0")
 	})
