@@ -153,6 +153,8 @@ func (r *relayStatements) all() []*sql.Stmt {
 	return []*sql.Stmt{r.lanes, r.leftover, r.clear, r.read, r.lease, r.own, r.sent, r.failed, r.end}
 }
 
+// prepare doesn't hold the mutex while it waits for a connection. Concurrent turns couldn't be
+// cancelled in that time, and would stop the clock of testing/synctest.
 func (r *relayStatements) prepare(ctx context.Context, db *sql.DB) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -164,10 +166,15 @@ func (r *relayStatements) prepare(ctx context.Context, db *sql.DB) error {
 		{&r.own, ownText}, {&r.sent, sentText}, {&r.failed, failedText}, {&r.end, endText},
 	} {
 		if *s.stmt == nil {
-			var err error
-			if *s.stmt, err = db.PrepareContext(ctx, s.text); err != nil {
-				*s.stmt = nil
+			r.mu.Unlock()
+			stmt, err := db.PrepareContext(ctx, s.text)
+			r.mu.Lock()
+			if err != nil {
 				return err
+			} else if *s.stmt == nil {
+				*s.stmt = stmt
+			} else {
+				_ = stmt.Close() // another turn was faster
 			}
 		}
 	}
