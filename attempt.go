@@ -21,8 +21,8 @@ type attempt struct {
 	runs int // calls of the effect
 
 	// These describe the last run of the handler.
-	tx       *sql.Tx
 	deadline time.Time
+	inTime   bool // it returned before the deadline
 	err      *handlerError
 
 	// These are the argument and the result of [failed.Table.Add].
@@ -30,7 +30,10 @@ type attempt struct {
 	scheduled bool
 }
 
-type attemptKey struct{}
+type (
+	attemptKey struct{}
+	txKey      struct{}
+)
 
 func (a *attempt) attach(ctx context.Context) context.Context {
 	return context.WithValue(ctx, attemptKey{}, a)
@@ -46,21 +49,25 @@ type handlerError struct {
 
 func (e *handlerError) Unwrap() error { return e.error }
 
+var errNoTimeLeft = errors.New("the transaction could not be repeated within the handler's timeout")
+
 // callHandler runs the user's handler for the attempt in ctx.
 func (g *group) callHandler(ctx context.Context, tx *sql.Tx) error {
 	a := attemptOf(ctx)
 	// A stored message has one deadline for all runs, because they must fit into its lease.
 	if a.runs++; a.runs == 1 || a.row.Starts == 0 {
 		a.deadline = time.Now().Add(g.timeout)
+	} else if a.inTime && !time.Now().Before(a.deadline) {
+		return errNoTimeLeft
 	}
-	ctx, cancel := context.WithDeadline(ctx, a.deadline)
+	ctx, cancel := context.WithDeadline(context.WithValue(ctx, txKey{}, tx), a.deadline)
 	defer cancel()
-	a.tx, a.err = tx, nil
-	err := callRecovering(ctx, g.traced, &broker.Delivery{Message: a.row.Message, Attempt: broker.Attempt{Number: a.row.Attempts + 1, Trust: broker.Exact}})
+	err := callOrAbandon(ctx, tx, g.traced, &broker.Delivery{Message: a.row.Message, Attempt: broker.Attempt{Number: a.row.Attempts + 1, Trust: broker.Exact}})
+	a.err, a.inTime = nil, time.Now().Before(a.deadline)
 	switch {
 	case err == nil:
 		return nil
-	case time.Now().Before(a.deadline):
+	case a.inTime:
 		a.err = &handlerError{error: err}
 	case errors.Is(err, context.DeadlineExceeded):
 		a.err = &handlerError{fmt.Errorf("the handler exceeded its timeout of %s: %w", g.timeout, err), true}
@@ -68,6 +75,37 @@ func (g *group) callHandler(ctx context.Context, tx *sql.Tx) error {
 		a.err = &handlerError{fmt.Errorf("the handler exceeded its timeout of %s: %w: %w", g.timeout, context.DeadlineExceeded, err), true}
 	}
 	return a.err
+}
+
+var (
+	errHangs  = errors.New("it ignores its context, and is still running")
+	errGoexit = errors.New("the handler called runtime.Goexit")
+)
+
+// callOrAbandon calls h, and stops waiting for it soon after the deadline of ctx. Otherwise a
+// handler that hangs would keep its key, its worker and its connection for ever.
+func callOrAbandon(ctx context.Context, tx *sql.Tx, h broker.Handler, d *broker.Delivery) error {
+	result := make(chan error, 1)
+	go func() {
+		err := errGoexit
+		defer func() { result <- err }()
+		err = callRecovering(ctx, h, d)
+	}()
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+	}
+	deadline, _ := ctx.Deadline()
+	select {
+	case err := <-result:
+		return err
+	case <-time.After(max(time.Until(deadline), 0) + leaseMargin/2):
+	}
+	if tx != nil {
+		_ = tx.Rollback() // even if it fails, h can no longer write to a transaction that others share
+	}
+	return errHangs
 }
 
 func callRecovering(ctx context.Context, h broker.Handler, d *broker.Delivery) (err error) {
@@ -88,7 +126,7 @@ func callRecovering(ctx context.Context, h broker.Handler, d *broker.Delivery) (
 func (a *attempt) failure(ctx context.Context, err error) error {
 	_, undecided := broker.Postponed(err) // the inbox postpones if it doesn't blame the effect
 	switch {
-	case err == nil, a.runs == 0, ctx.Err() != nil, errors.Is(err, failed.ErrLeaseLost):
+	case err == nil, a.runs == 0, ctx.Err() != nil, errors.Is(err, failed.ErrLeaseLost), errors.Is(err, errNoTimeLeft):
 		return nil
 	case a.err != nil && (!undecided || err == error(a.err) || a.err.timedOut):
 		return a.err

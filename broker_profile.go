@@ -85,5 +85,8 @@ func (p *brokerProfile) entity(topic, group string, s topicSettings) broker.Enti
 	if s.adjust != nil {
 		s.adjust(&e)
 	}
+	if e.Group == "" && e.Subscription == "" { // adjust may have set these for all entities
+		e.Lease, e.MaxDeliveries, e.DeadLetter = 0, 0, ""
+	}
 	return e
 }

@@ -55,7 +55,7 @@ func (g *group) init(handler func(context.Context, *sql.Tx, *broker.Delivery) er
 	s := g.s
 	g.retries.changed = make(chan struct{}, 1)
 	g.traced = s.telemetry.brokers.GroupHandler(g.entity, func(ctx context.Context, d *broker.Delivery) error {
-		return handler(ctx, attemptOf(ctx).tx, d)
+		return handler(ctx, ctx.Value(txKey{}).(*sql.Tx), d)
 	})
 	o := dedup.Options{Attempts: transactionTries, Took: s.telemetry.stores.Took(dedupotel.Inbox, g.consumer)}
 	g.stats.direct = dedup.New(directDriver{s.db, g}, g.consumer, o)

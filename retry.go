@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/internal/failed"
 	"github.com/onceline/onceline/internal/sleep"
 )
@@ -71,10 +72,15 @@ func (g *group) runRetries(ctx context.Context) {
 			g.retries.set(0)
 			attempts.Go(func() {
 				defer release()
-				g.attemptStored(handling, row)
+				if err == nil {
+					g.attemptStored(handling, row)
+				} else { // give up the lease, in case it was committed
+					g.recordResult(handling, row, failed.Result{})
+				}
 				g.retries.set(0) // the next message of its key may be due now
 			})
-		} else if err != nil && ctx.Err() == nil {
+		}
+		if err != nil && ctx.Err() == nil {
 			g.s.config.ErrorHook(fmt.Errorf("%s: begin a retry: %w", g.consumer, err))
 		}
 	}
@@ -85,7 +91,8 @@ func (g *group) runRetries(ctx context.Context) {
 }
 
 // takeRow waits for the limits, and then leases a due row. The caller must call release after the
-// row's attempt. If no row is due, takeRow sets the alarm and returns nil.
+// row's attempt. If no row is due, takeRow sets the alarm and returns nil. A row with an error may
+// or may not be leased.
 func (g *group) takeRow(ctx context.Context, limits []semaphore) (row *failed.Row, release func(), err error) {
 	releaseLimits, err := acquire(ctx, limits...)
 	if err != nil {
@@ -158,15 +165,16 @@ func (g *group) recordResult(ctx context.Context, row *failed.Row, result failed
 // record commits the end of an attempt, even if ctx has ended, and reports whether it did. It keeps
 // trying through an outage of the database, until the service stops.
 func (g *group) record(ctx context.Context, row *failed.Row, end func(context.Context, *sql.Tx) error) bool {
-	for try := 1; ; try++ {
+	for try, ambiguous := 1, false; ; try++ {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 		err := g.s.shares.table.do(ctx, func() error {
 			return g.s.table.Transact(ctx, func(tx *sql.Tx) error { return end(ctx, tx) })
 		})
 		cancel()
-		if err == nil {
+		if err == nil || ambiguous && errors.Is(err, failed.ErrLeaseLost) { // an earlier try has ended the lease
 			return true
 		}
+		ambiguous = ambiguous || errors.Is(err, dedup.ErrCommitUnknown)
 		if try == 1 {
 			g.s.config.ErrorHook(fmt.Errorf("%s: event %q: record the attempt's result: %w", g.consumer, row.ID, err))
 		}

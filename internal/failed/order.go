@@ -49,11 +49,20 @@ func (t *Table) mayRunCondition(r *Row) string {
 	if t.dialect == sqlstore.Postgres {
 		marker = fmt.Sprintf(`E'\\x%x'`, r.marker)
 	}
-	none := "NOT EXISTS (SELECT 1 FROM " + t.prefix + tableName + " f WHERE "
-	if r.keyHash == 0 {
-		return none + "f.marker = " + marker + ")"
+	condition := "NOT EXISTS (SELECT 1 FROM " + t.prefix + tableName + " f WHERE f.marker = " + marker + ")"
+	if r.keyHash != 0 {
+		condition += " AND NOT " + t.keyWaitsCondition(fmt.Sprint(r.keyHash))
 	}
-	return fmt.Sprintf("%sf.marker = %s) AND %sf.key_hash = %d AND f.state = 0)", none, marker, none, r.keyHash)
+	return condition
+}
+
+// keyWaitsCondition returns a SQL expression that is true if a key has a scheduled row.
+func (t *Table) keyWaitsCondition(hash string) string {
+	query := "SELECT 1 FROM " + t.prefix + tableName + " f WHERE f.key_hash = " + hash + " AND f.state = 0"
+	if t.dialect == sqlstore.Postgres { // for EXISTS it scans the table if the key has many blocked rows
+		return "((" + query + " ORDER BY f.seq LIMIT 1) IS NOT NULL)"
+	}
+	return "EXISTS (" + query + ")"
 }
 
 // mustWait returns the markers of the rows that are in the table, or whose key has a scheduled row.

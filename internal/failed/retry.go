@@ -9,11 +9,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/internal/sqlstore"
 )
 
 // ErrLeaseLost means that another attempt has taken a row.
-var ErrLeaseLost = errors.New("the attempt outlasted its lease, and the message was taken again")
+var ErrLeaseLost = errors.New("the attempt does not hold the message's lease; another attempt may have taken it")
 
 // Add stores r with a result, unless the table has its message. It reports whether r is now
 // scheduled. If r.Starts is 1, the caller then holds the row's lease until the result's delay ends.
@@ -23,7 +24,7 @@ func (t *Table) Add(ctx context.Context, tx *sql.Tx, r *Row, result Result) (isS
 	}
 	var stored, keyWaits bool
 	_, err = t.queryRow(ctx, tx, []any{&stored, &keyWaits},
-		"SELECT EXISTS (SELECT 1 FROM {table} WHERE marker = ?), EXISTS (SELECT 1 FROM {table} WHERE key_hash = ? AND state = 0)", r.marker, r.keyHash)
+		"SELECT EXISTS (SELECT 1 FROM {table} WHERE marker = ?), "+t.keyWaitsCondition("?"), r.marker, r.keyHash)
 	if err != nil || stored {
 		return false, err
 	}
@@ -70,6 +71,8 @@ func (t *Table) NextDue(ctx context.Context, consumers ...string) (map[string]ti
 // Take begins an attempt of the consumer's first due row, and returns it, or nil. The row is due
 // again after the time that lease returns, unless the caller records a result. Without
 // interrupted, Take skips the rows whose last attempt has no result.
+//
+// With [dedup.ErrCommitUnknown] it returns the row too, because the caller may hold its lease.
 func (t *Table) Take(ctx context.Context, consumer string, interrupted bool, lease func(*Row) time.Duration) (r *Row, err error) {
 	query := "SELECT marker, coalesce(key_hash, 0), attempts, starts + 1, " + messageColumns + " FROM {table}"
 	if t.dialect == sqlstore.MySQL { // a scan and sort would lock every due row
@@ -94,10 +97,10 @@ func (t *Table) Take(ctx context.Context, consumer string, interrupted bool, lea
 		_, err = t.exec(ctx, tx, "UPDATE {table} SET due = {now} + ?, token = ?, starts = ? WHERE marker = ?", lease(r).Microseconds(), r.token, r.Starts, r.marker)
 		return err
 	})
-	if err != nil || !found {
+	if !found || err != nil && !errors.Is(err, dedup.ErrCommitUnknown) {
 		return nil, err
 	}
-	return r, nil
+	return r, err
 }
 
 // IsLeased reports whether r's attempt is still the current one, and has no result.
@@ -154,7 +157,7 @@ func (t *Table) Expire(ctx context.Context) (total int64, err error) {
 		var marker []byte
 		var markers [][]byte
 		err := t.query(ctx, t.db.SQL, []any{&marker}, func() { markers = append(markers, marker) },
-			"SELECT marker FROM {table} WHERE consumer = '' AND state = 3 AND due < {now} LIMIT 500")
+			"SELECT marker FROM {table} WHERE consumer = '' AND state = 3 AND due < {now} ORDER BY due LIMIT 500")
 		if err != nil || len(markers) == 0 {
 			return total, err
 		}
