@@ -93,7 +93,7 @@ var rules = []struct{ packages, imports string }{
 	{"internal/redrive internal/transfer", "broker"},
 	{"internal/grace internal/throttle", "internal/sleep"},
 	{"internal/chaos", "adapters/... broker/boundary internal/chaoshook internal/sleep localstack localstack/fault"},
-	{"internal/testing/simulation", "broker broker/boundary dedup dedup/sqlite localstack/fault localstack/memnet internal/sleep"},
+	{"internal/testing/simulation", "broker broker/boundary dedup dedup/sqlite localstack/fault localstack/memnet internal/failed internal/sleep ."},
 	{"internal/... docs", ""},
 	{"cmd/... examples/...", "... external"},
 }
@@ -124,7 +124,9 @@ func TestImports(t *testing.T) {
 		}
 		for _, imported := range p.Imports {
 			short, ours := strings.CutPrefix(imported, module+"/")
-			if !ours {
+			if imported == module {
+				short = "."
+			} else if !ours {
 				short = "external"
 			}
 			if !standard[imported] && !matches(name+"/... "+rules[i].imports, short) {

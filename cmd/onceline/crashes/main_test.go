@@ -9,6 +9,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	runIfServiceReplica()
 	RunIfConsumer()
 	sidebyside.Tests(4)
 	goleak.VerifyTestMain(m)

@@ -29,6 +29,8 @@ type variant struct {
 	entity broker.Entity
 	// oneActive is set if one consumer works and the others stand by.
 	oneActive bool
+	// service is set if the processes use package onceline, which chooses and creates the entities.
+	service bool
 }
 
 const topic, group = "orders", "billing"
@@ -40,6 +42,9 @@ var variants = []variant{
 	{name: "kafka-group", start: startKafka, query: "replicas=3&session=10s", entity: broker.Entity{MaxDeliveries: 8, Ordered: true, Partitions: 8}},
 	{name: "rabbitmq-quorum", start: startRabbitMQ, query: "heartbeat=5s", entity: broker.Entity{MaxDeliveries: 8}},
 	{name: "rabbitmq-ordered-window", start: startRabbitMQ, query: "heartbeat=5s&ordered-window=64", entity: broker.Entity{Ordered: true}, oneActive: true},
+	{name: "service-nats", start: startNATS, query: "replicas=3", entity: broker.Entity{Lease: 10 * time.Second}, service: true},
+	{name: "service-kafka", start: startKafka, query: "replicas=3&session=10s", service: true},
+	{name: "service-rabbitmq", start: startRabbitMQ, query: "heartbeat=5s", service: true, oneActive: true},
 }
 
 // launch starts a server for the length of the test. A server that isn't installed fails it.

@@ -20,7 +20,11 @@ func TestDeployment(t *testing.T) {
 			if v.entity.Ordered {
 				check(t, d.can.Require(broker.KeyOrder))
 			}
-			for _, as := range []role{relay, relay, consumer, consumer} {
+			roles := []role{relay, relay, consumer, consumer}
+			if v.service {
+				roles = []role{consumer, consumer, consumer}
+			}
+			for _, as := range roles {
 				d.spawn(as)
 			}
 			d.step("a rolling restart", d.restartAll)
@@ -39,7 +43,7 @@ func TestDeployment(t *testing.T) {
 			d.step("a dead follower", func() { d.killNode(1) })
 			d.step("its return", func() { check(t, d.cluster.start(t.Context(), d.nearestNode)) })
 			d.step("a failing message", func() { d.write(1, failing) })
-			if err := d.can.Require(broker.DeliveryLimit); err != nil {
+			if err := d.can.Require(broker.DeliveryLimit); err != nil && !v.service {
 				t.Run("a crashing message", func(t *testing.T) { t.Skip("exempt: ", err) })
 			} else {
 				d.step("a crashing message", func() { d.write(1, crashing) })
@@ -74,13 +78,14 @@ func (d *deployment) scaleOut() {
 	d.await(r.Name+" has a share of the work", func() bool { return d.count("SELECT count(*) FROM effect WHERE consumer = '"+r.Name+"'") >= keys })
 }
 
-// busiest returns the oldest relay, and the consumer that handled the latest message.
+// busiest returns the consumer that handled the latest message, and the oldest relay if there is one.
 func (d *deployment) busiest() []*replica {
 	var name string
 	check(d.t, d.db.QueryRowContext(d.t.Context(), "SELECT consumer FROM effect ORDER BY n DESC LIMIT 1").Scan(&name))
 	consumers := d.running(consumer)
 	i := slices.IndexFunc(consumers, func(r *replica) bool { return r.Name == name })
-	return []*replica{consumers[max(i, 0)], d.running(relay)[0]}
+	relays := d.running(relay)
+	return append([]*replica{consumers[max(i, 0)]}, relays[:min(len(relays), 1)]...)
 }
 
 func (d *deployment) killBusiest() {
@@ -90,7 +95,7 @@ func (d *deployment) killBusiest() {
 	}
 }
 
-// freezeBusiest stops two processes with SIGSTOP. The others must do their work.
+// freezeBusiest stops the busiest processes with SIGSTOP. The others must do their work.
 func (d *deployment) freezeBusiest() []*replica {
 	frozen := d.busiest()
 	for _, r := range frozen {
@@ -118,7 +123,8 @@ func (d *deployment) killNode(offset int) {
 	check(d.t, d.cluster.kill(d.nearestNode))
 }
 
-// outage fails every handler until a consumer reports that it makes no progress.
+// outage fails every handler until a consumer reports that it makes no progress, or until a
+// service has stored a backlog.
 func (d *deployment) outage() {
 	setUp := func(up bool) {
 		_, err := d.db.ExecContext(d.t.Context(), fmt.Sprint("UPDATE dependency SET up = ", up))
@@ -126,7 +132,11 @@ func (d *deployment) outage() {
 	}
 	d.await("every consumer is healthy", func() bool { return !d.anyUnhealthy() })
 	setUp(false)
-	d.await("a consumer reports the stall", d.anyUnhealthy)
+	if d.service {
+		d.await("the backlog is stored", func() bool { return d.count("SELECT count(*) FROM onceline_failed WHERE state < 2") > backlogLimit/2 })
+	} else {
+		d.await("a consumer reports the stall", d.anyUnhealthy)
+	}
 	setUp(true)
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/internal/failed"
 )
 
 const (
@@ -34,6 +35,7 @@ type deployment struct {
 	databaseURL string
 	db          *sql.DB
 	outbox      *dedup.Outbox[*sql.Tx]
+	table       *failed.Table // of a service
 
 	replicas    []*replica
 	spawned     map[role]int
@@ -63,6 +65,11 @@ func deploy(t *testing.T, v variant) *deployment {
 	}
 	d.db, d.outbox = store.SQL, dedup.NewOutbox(store, topic, dedup.OutboxOptions{})
 	t.Cleanup(func() { check(t, d.outbox.Close(context.Background())) })
+	if v.service {
+		d.table, err = failed.Open(ctx, store, true)
+		check(t, err)
+		return d
+	}
 
 	conn, err := broker.Open(ctx, d.cluster.url+"?"+v.query)
 	check(t, err)
@@ -139,6 +146,9 @@ func (d *deployment) backlog() int {
 
 // deadLetters returns the IDs of the dead letters of a kind.
 func (d *deployment) deadLetters(kind string) (ids []string) {
+	if d.service {
+		return d.storedDeadLetters(kind)
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for id, body := range d.dead {
@@ -197,7 +207,7 @@ func (d *deployment) checkEffects() {
 	}
 	const firstOvertaken = `SELECT coalesce(min(id), 0) FROM
 		(SELECT id, lag(id) OVER (PARTITION BY ordering_key ORDER BY n) AS previous FROM effect) e WHERE id < previous`
-	if id := d.count(firstOvertaken); id > 0 && d.can.Has(broker.KeyOrder) {
+	if id := d.count(firstOvertaken); id > 0 && (d.service || d.can.Has(broker.KeyOrder)) {
 		d.t.Fatalf("message %d took effect after a later one of its key", id)
 	}
 }

@@ -71,6 +71,7 @@ type task struct {
 	Role             role
 	Database, Broker string
 	Entity           broker.Entity
+	Service          bool
 }
 
 // event is a line of a process's output. One field is set.
@@ -102,6 +103,9 @@ func (t task) run() error {
 		defer stop()
 		_, _ = io.Copy(io.Discard, os.Stdin) // an error also means that the input has ended
 	}()
+	if t.Service {
+		return t.runService(ctx)
+	}
 	store, err := openStore(ctx, t.Database)
 	if err != nil {
 		return err
@@ -132,10 +136,15 @@ func (t task) run() error {
 		return err
 	}
 	emit(event{Started: true})
-	go watchHealth(ctx, receiver)
+	go watchHealth(ctx, func() error {
+		health := broker.HealthOf(receiver)
+		return cmp.Or(health.Stall, health.Err)
+	})
 	apply := dedup.Handler(dedup.New(store, t.Entity.Group, dedup.Options{}), t.applyEffect)
 	return broker.Consume(ctx, receiver, apply, broker.ConsumeOptions{MaxAttempts: 3, ErrorHook: report})
 }
+
+var errDependency = errors.New("the dependency is down")
 
 func (t task) applyEffect(ctx context.Context, tx *sql.Tx, d *broker.Delivery) error {
 	// The values are literals, because the databases have different placeholders.
@@ -154,16 +163,15 @@ func (t task) applyEffect(ctx context.Context, tx *sql.Tx, d *broker.Delivery) e
 	case string(d.Body) == failing:
 		return errors.New("the message is bad")
 	case !up:
-		return errors.New("the dependency is down")
+		return errDependency
 	}
 	return context.Cause(ctx)
 }
 
-func watchHealth(ctx context.Context, r broker.Receiver) {
+func watchHealth(ctx context.Context, health func() error) {
 	for last := ""; sleep.For(ctx, 200*time.Millisecond); {
 		var now string
-		health := broker.HealthOf(r)
-		if err := cmp.Or(health.Stall, health.Err); err != nil {
+		if err := health(); err != nil {
 			now = err.Error()
 		}
 		if (now == "") != (last == "") {

@@ -52,6 +52,9 @@ func (w *world) runConsumer(ctx context.Context, p *process, conn broker.Conn) {
 }
 
 func (w *world) deadLetterReader(ctx context.Context, p *process, conn broker.Conn) {
+	if w.plan.Service { // the replicas move the dead letters to their table
+		return
+	}
 	record := func(_ context.Context, d *broker.Delivery) error { w.ledger.deadLettered(d); return nil }
 	w.consume(ctx, p, conn, w.mode.DeadLetters, record, broker.ConsumeOptions{Workers: w.plan.Workers, Backoff: backoff})
 }

@@ -68,14 +68,18 @@ func (t *outboxTopology) handler(fail func(context.Context) error) broker.Handle
 		options = append(options, dedup.GroupCommit(1))
 	}
 	return dedup.Handler(dedup.New(t.store, "simulation", dedup.Options{}), func(ctx context.Context, tx *sql.Tx, d *broker.Delivery) error {
-		if _, err := tx.ExecContext(ctx, "INSERT INTO effect (id) VALUES (?)", d.ID); err != nil {
-			return err
-		}
-		if t.grouped {
-			time.Sleep(time.Millisecond) // so that concurrent deliveries queue up
-		}
-		return fail(ctx)
+		return t.applyEffect(ctx, tx, d, fail)
 	}, options...)
+}
+
+func (t *outboxTopology) applyEffect(ctx context.Context, tx *sql.Tx, d *broker.Delivery, fail func(context.Context) error) error {
+	if _, err := tx.ExecContext(ctx, "INSERT INTO effect (id) VALUES (?)", d.ID); err != nil {
+		return err
+	}
+	if t.grouped {
+		time.Sleep(time.Millisecond) // so that concurrent deliveries queue up
+	}
+	return fail(ctx)
 }
 
 // maintain copies newly committed effects to the ledger. It also releases the

@@ -50,6 +50,8 @@ type Config struct {
 	// RealTime shortens the plan's durations tenfold and drops its idle periods, for a
 	// run outside a bubble.
 	RealTime bool
+	// Service makes every process a replica of package onceline.
+	Service bool `json:",omitempty"`
 	// Schedule is a result of the function [Schedule]. If set, it replaces the other fields.
 	Schedule json.RawMessage `json:",omitempty"`
 }
@@ -205,6 +207,9 @@ func (p *Plan) nextRound() round {
 	}
 	if idle := p.upTo(pick(p.rand, time.Second, time.Minute, 40*time.Minute)); !p.RealTime {
 		next.idle = idle
+	}
+	if p.Service { // its polls make idle time expensive
+		next.idle = min(next.idle, time.Minute)
 	}
 	slices.SortStableFunc(next.events, func(a, b event) int { return cmp.Compare(a.at, b.at) })
 	slices.SortStableFunc(next.orders, func(a, b order) int { return cmp.Compare(a.at, b.at) })

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -69,6 +70,9 @@ func New(mode Mode, c Config, trace io.Writer) *Simulation {
 		mode.Entity.Ordered = plan.Ordered
 	}
 	mode.Entity.MaxDeliveries = min(mode.Entity.MaxDeliveries, plan.MaxDeliveries)
+	if plan.Service && mode.Entity.MaxDeliveries > 0 {
+		mode.Entity.MaxDeliveries = cmp.Or(mode.MostDeliveries, 100) // the service's own limit
+	}
 	w := newWorld(mode, plan, trace)
 	w.script = w.runRounds
 	return &Simulation{w}
@@ -145,7 +149,11 @@ func (w *world) setUp() (err error) {
 		w.broker.Skew(w.plan.Skew)
 	}
 	w.topology = &plainTopology{ledger: w.ledger, wake: make(chan struct{}, 1)}
-	if w.plan.Outbox {
+	if w.plan.Service {
+		if err := w.setUpService(); err != nil {
+			return err
+		}
+	} else if w.plan.Outbox {
 		if w.topology, err = newTransactional(w.ctx, w.ledger, w.mode.Entity.Topic, w.plan.GroupCommit); err != nil {
 			return err
 		}
@@ -153,7 +161,9 @@ func (w *world) setUp() (err error) {
 	w.retryAdminCall(w.ensure)
 	for i := range 1 + w.plan.Consumers {
 		run := w.runConsumer
-		if i == 0 {
+		if w.plan.Service {
+			run = w.runReplica
+		} else if i == 0 {
 			run = w.runProducer
 		}
 		s := &service{start: func() *process { return w.launch(processName(i), w.mode.Entity, false, run) }}

@@ -20,6 +20,7 @@ var (
 	length    = flag.Duration("sim.length", 10*time.Minute, "the simulated time of each seed")
 	without   = flag.String("sim.without", "", "fault types to leave out, separated by commas")
 	realTime  = flag.Bool("sim.realtime", false, "run in real time with shorter faults; give a short -sim.length")
+	service   = flag.Bool("sim.service", false, "make every process a replica of package onceline")
 	trace     = flag.Bool("sim.trace", false, "print everything that happens")
 	wire      = flag.Bool("sim.wire", false, "as -sim.trace, with the requests that the emulator gets")
 	store     = flag.String("sim.store", "", "write the schedule of the first seed to this file")
@@ -34,7 +35,7 @@ func TestSimulation(t *testing.T) {
 	if spec := os.Getenv(jobVariable); spec != "" {
 		runChild(t, spec)
 	}
-	config := sim.Config{Length: *length, RealTime: *realTime}
+	config := sim.Config{Length: *length, RealTime: *realTime, Service: *service}
 	for name := range strings.FieldsFuncSeq(*without, func(r rune) bool { return r == ',' }) {
 		if !slices.Contains(sim.FaultTypes(), sim.FaultType(name)) {
 			t.Fatalf("-sim.without: no fault type %q; there are %v", name, sim.FaultTypes())
@@ -50,6 +51,9 @@ func TestSimulation(t *testing.T) {
 	}
 	for _, m := range modes() {
 		t.Run(m.Name, func(t *testing.T) {
+			if *service && !*realTime && strings.HasPrefix(m.Name, "servicebus") {
+				t.Skip("the Azure SDK freezes the virtual clock in most runs of a service: add -sim.realtime")
+			}
 			t.Parallel()
 			campaign(t, job{Mode: m.Name, Config: config, Patience: patience})
 		})
@@ -136,6 +140,9 @@ func report(j job, o outcome) string {
 	}
 	if *without != "" {
 		command += " -sim.without=" + *without
+	}
+	if j.Config.Service {
+		command += " -sim.service"
 	}
 	if j.Config.RealTime {
 		command += " -sim.realtime"

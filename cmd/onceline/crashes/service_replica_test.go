@@ -1,0 +1,213 @@
+package crashes
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"regexp"
+	"strings"
+	"time"
+
+	mysqldriver "github.com/go-sql-driver/mysql"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
+
+	"github.com/onceline/onceline"
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/dedup/mysql"
+	"github.com/onceline/onceline/internal/process"
+	"github.com/onceline/onceline/internal/sleep"
+)
+
+// servicePrefix, followed by the name of a step, is the store's name in a cell of TestService.
+const servicePrefix = "service "
+
+// serviceSteps identifies each transaction by one of its statements. The pattern is matched against
+// the handler's latest call, the number of rows added since then, and the statement.
+var serviceSteps = map[string]string{
+	"apply":           `^healthy@1 .*INSERT INTO effect`,
+	"store":           `^flaky@1 \+0 .*` + addRow,
+	"block":           `^(flaky@1 \+1|waiting \+0) .*` + addRow,
+	"lease":           `, starts = \S+ WHERE`,
+	"record":          `^flaky@2 .*starts = 0, state =`,
+	"finish":          `^flaky@3 .*SET state = 3`,
+	"dead-letter":     `^broken@3 .*starts = 0, state =`,
+	"operator-retry":  `attempts = 0, starts = 0`,
+	"external-store":  addRow,
+	"external-delete": `^healthy@1 .*DELETE FROM .* AND token`,
+	"external-finish": `^flaky@3 .*SET state = 3`,
+}
+
+const addRow = "marker, consumer, key_hash"
+
+// serviceReplica is the consumer process of TestService. It has one connection to the database, so
+// the next commit after a statement is that of the statement's transaction.
+type serviceReplica struct {
+	*worker
+	conns *storeConns
+	step  *regexp.Regexp
+
+	// The worker's mu guards these.
+	adding bool // the open transaction adds a row
+	added  int
+}
+
+func runIfServiceReplica() {
+	if !strings.Contains(os.Getenv(consumerEnv), `"`+servicePrefix) {
+		return
+	}
+	w := &worker{out: json.NewEncoder(os.Stdout), answers: map[int]chan string{}, gone: make(chan struct{})}
+	process.RunIfChild(consumerEnv, func(spec consumerSpec) error {
+		r := &serviceReplica{worker: w, conns: newStoreConns(w, "commit"), step: regexp.MustCompile("(?s)" + serviceSteps[spec.Store[len(servicePrefix):]])}
+		w.spec, w.cut = spec, r.conns.cut
+		return r.run()
+	}, func(err error) { w.sendEvent(event{Event: failed, Note: err.Error()}) })
+}
+
+func (r *serviceReplica) run() error {
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	db, err := r.openPool()
+	if err != nil {
+		return err
+	}
+	db.SetMaxOpenConns(1)
+	const timeout = 15 * time.Second // a handler that reached it on a busy machine would spend an attempt
+	s, err := onceline.Open(ctx, onceline.Config{DB: db, Broker: r.spec.Broker, MaxAttempts: 3, Backoff: broker.FixedBackoff(retryDelay), ErrorHook: r.report,
+		Store: dedup.OpenOptions{IdleTimeout: timeout, NoMigrate: true, NoVerify: true, NoMaintenance: true}})
+	if err != nil {
+		return err
+	}
+	topic := onceline.NewTopic[[]byte](s, r.spec.Cell, onceline.Ordered(), onceline.Entities(func(e *broker.Entity) { e.Partitions, e.Lease = 0, timeout }))
+	if strings.Contains(r.spec.Store, "external") {
+		topic.HandleExternal("billing", func(ctx context.Context, key string, e onceline.Event[[]byte]) error {
+			err := r.handle(ctx, db, "'"+key+"'", e)
+			if err != nil && !errors.Is(err, errPlanned) {
+				return broker.Postpone(err, retryDelay) // the destination shares the disturbed database
+			}
+			return err
+		}, onceline.Timeout(timeout))
+	} else {
+		topic.Handle("billing", func(ctx context.Context, tx *sql.Tx, e onceline.Event[[]byte]) error {
+			return r.handle(ctx, tx, "NULL", e)
+		}, onceline.Timeout(timeout))
+	}
+	go func() { r.readCommands(); stop() }()
+	go func() {
+		for sleep.For(ctx, 3*retryDelay) {
+			r.report(r.repairDeadLetters(ctx, s))
+		}
+	}()
+	r.sendEvent(event{Event: ready})
+	return errors.Join(s.Run(ctx), s.Close())
+}
+
+func (r *serviceReplica) report(err error) {
+	if err != nil {
+		r.sendEvent(event{Event: note, Note: err.Error()})
+	}
+}
+
+// session is a pool or a transaction.
+type session interface {
+	ExecContext(context.Context, string, ...any) (sql.Result, error)
+	QueryRowContext(context.Context, string, ...any) *sql.Row
+}
+
+func countStored(ctx context.Context, s session, key string) (n int, err error) {
+	err = s.QueryRowContext(ctx, "SELECT count(*) FROM onceline_failed WHERE ordering_key = '"+key+"'").Scan(&n)
+	return n, err
+}
+
+var errPlanned = errors.New("the handler fails as planned")
+
+// handle leads the four events of a key through all steps. idempotencyKey is a SQL literal.
+func (r *serviceReplica) handle(ctx context.Context, s session, idempotencyKey string, e onceline.Event[[]byte]) error {
+	call := fmt.Sprintf("%s@%d", e.Value, e.Attempt)
+	stored, err := countStored(ctx, s, e.Key)
+	if call == "flaky@2" && stored < 3 {
+		call = "waiting"
+	}
+	r.mu.Lock()
+	r.current, r.added = call, 0
+	r.mu.Unlock()
+	switch {
+	case err != nil:
+		return err
+	case call == "waiting":
+		return broker.Postpone(errPlanned, retryDelay)
+	case call == "flaky@1", call == "flaky@2", string(e.Value) == "broken":
+		return errPlanned
+	}
+	_, err = s.ExecContext(ctx, fmt.Sprintf("INSERT INTO effect (ordering_key, name, idempotency_key) SELECT '%s', '%s', %s FROM (SELECT 1) one "+
+		"WHERE NOT EXISTS (SELECT 1 FROM effect WHERE idempotency_key = %[3]s)", e.Key, call, idempotencyKey))
+	return err
+}
+
+// repairDeadLetters corrects and retries a dead letter once the rest of its key is finished.
+func (r *serviceReplica) repairDeadLetters(ctx context.Context, s *onceline.Service) error {
+	for d, err := range s.DeadLetters().List(ctx, onceline.Filter{Topic: r.spec.Cell}) {
+		if err != nil {
+			return err
+		}
+		if n, err := countStored(ctx, s.DB(), d.Key); n != 1 {
+			return err
+		}
+		d.Body = fmt.Append(nil, "corrected after ", d.Attempts)
+		if err := s.DeadLetters().Correct(ctx, d); err != nil {
+			return err
+		}
+		if _, err := s.DeadLetters().Retry(ctx, onceline.Filter{ID: d.ID}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *serviceReplica) openPool() (*sql.DB, error) {
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		c, err := r.conns.dial(ctx, network, address)
+		return stepConn{c, r}, err
+	}
+	if strings.HasPrefix(r.spec.Address, "postgres") {
+		config, err := pgx.ParseConfig(r.spec.Address)
+		if err != nil {
+			return nil, err
+		}
+		config.DialFunc, config.DefaultQueryExecMode = dial, pgx.QueryExecModeCacheDescribe // sends the text of every statement
+		return stdlib.OpenDB(*config), nil
+	}
+	config, err := mysql.ParseURL(r.spec.Address)
+	if err != nil {
+		return nil, err
+	}
+	config.DialFunc, config.Logger, config.InterpolateParams = dial, &mysqldriver.NopLogger{}, false
+	connector, err := mysqldriver.NewConnector(config)
+	return sql.OpenDB(connector), err
+}
+
+// stepConn makes the commit pause that follows the step's statement.
+type stepConn struct {
+	net.Conn
+	r *serviceReplica
+}
+
+func (c stepConn) Write(b []byte) (int, error) {
+	r := c.r
+	r.mu.Lock()
+	text := fmt.Sprintf("%s +%d %s", r.current, r.added, b)
+	if r.adding = r.adding || strings.Contains(text, addRow); r.adding && strings.Contains(strings.ToLower(string(b)), "commit") {
+		r.adding, r.added = false, r.added+1
+	}
+	if r.trigger != nil && r.step.MatchString(text) {
+		defer r.conns.pauseNextCommit(r.trigger)
+		r.trigger = nil
+	}
+	r.mu.Unlock()
+	return c.Conn.Write(b)
+}
