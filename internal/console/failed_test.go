@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
@@ -82,5 +83,18 @@ func TestReadOnlyConsoleShowsTheDatabaseWithoutPasswords(t *testing.T) {
 		page.chooseAll("delete&confirmed=yes").want(403)
 		r.post("/failed-message?row=1", "save=yes").want(403)
 		r.get("/failed-message?row=1").want(200, "!SECRET", "!textarea")
+	})
+}
+
+func TestSlowChangeInTheDatabaseShowsProgressAndStops(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		o, add := newFailed(t)
+		o.Log = func(string) { time.Sleep(10 * time.Second) } // delays the change
+		add("billing", "m", "bad", 2)
+		r := newRig(t, o)
+		running := r.get(billingPage).choose("delete", 0).confirm("").want(200, "Deleting… 0 of 1 done.")
+		result := r.request("POST", running.find(`action="([^"]+)"`)[0], "").want(303).header.Get("Location")
+		time.Sleep(time.Minute)
+		r.get(result).want(200, "stopped on request", "2 messages in 1 group")
 	})
 }

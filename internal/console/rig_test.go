@@ -58,10 +58,12 @@ func newRig(t *testing.T, o console.Options) *rig {
 	if len(o.Brokers) > 0 && o.Brokers[0].Open == nil {
 		o.Brokers[0].Open = func(context.Context) (broker.Conn, error) { return r.inspector, nil }
 	}
-	o.Log = func(line string) {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.log.WriteString(line + "\n")
+	if o.Log == nil {
+		o.Log = func(line string) {
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			r.log.WriteString(line + "\n")
+		}
 	}
 	r.console = console.New(o)
 	r.handler = r.console
