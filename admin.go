@@ -94,6 +94,26 @@ func (s *Service) declaredGroups() (groups []broker.Entity) {
 	return groups
 }
 
+// checkSubscribed returns an error if a group has no receiver. The connection's health covers only
+// the receivers that are open.
+func (s *Service) checkSubscribed() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var names []string
+	for _, t := range s.topics {
+		for _, g := range t.groups {
+			if !g.subscribed.Load() {
+				names = append(names, g.consumer)
+			}
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	slices.Sort(names)
+	return fmt.Errorf("not subscribed: %s", strings.Join(names, ", "))
+}
+
 func (s *Service) pingDatabase(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -115,7 +135,7 @@ func (s *Service) serveHealth(w http.ResponseWriter, r *http.Request) {
 		health = broker.HealthOf(conn)
 	}
 	status, report := http.StatusOK, map[string]string{}
-	for part, err := range map[string]error{"database": s.pingDatabase(r.Context()), "broker": cmp.Or(err, health.Err), "consumers": health.Stall} {
+	for part, err := range map[string]error{"database": s.pingDatabase(r.Context()), "broker": cmp.Or(err, health.Err), "consumers": cmp.Or(s.checkSubscribed(), health.Stall)} {
 		if report[part] = "ok"; err != nil {
 			status, report[part] = http.StatusServiceUnavailable, s.console.Redact(err.Error())
 		}

@@ -30,8 +30,8 @@ type DeadLetter struct {
 	FailedAt time.Time
 }
 
-// Filter selects the dead letters that match all of its non-empty strings.
-type Filter struct {
+// DeadLetterFilter selects the dead letters that match all of its non-empty strings.
+type DeadLetterFilter struct {
 	Topic, Group, ID string
 	// Reason must equal a dead letter's Reason or its Error.
 	Reason string
@@ -40,7 +40,7 @@ type Filter struct {
 	All bool
 }
 
-func (f Filter) internal() failed.Filter {
+func (f DeadLetterFilter) internal() failed.Filter {
 	return failed.Filter{Topic: f.Topic, Group: f.Group, ID: f.ID, Reason: f.Reason}
 }
 
@@ -52,7 +52,7 @@ type ReasonCount struct {
 
 // List returns the dead letters in the order in which they were first stored. It changes nothing,
 // and the loop may call the other methods. An error ends the sequence.
-func (l *DeadLetters) List(ctx context.Context, f Filter) iter.Seq2[DeadLetter, error] {
+func (l *DeadLetters) List(ctx context.Context, f DeadLetterFilter) iter.Seq2[DeadLetter, error] {
 	const pageSize = 100
 	return func(yield func(DeadLetter, error) bool) {
 		for after, more := int64(0), true; more; {
@@ -73,7 +73,7 @@ func (l *DeadLetters) List(ctx context.Context, f Filter) iter.Seq2[DeadLetter, 
 
 // Reasons counts the dead letters by group and reason. It returns the 1,000 largest counts, in
 // descending order.
-func (l *DeadLetters) Reasons(ctx context.Context, f Filter) ([]ReasonCount, error) {
+func (l *DeadLetters) Reasons(ctx context.Context, f DeadLetterFilter) ([]ReasonCount, error) {
 	found, err := l.table.Reasons(ctx, f.internal())
 	counts := make([]ReasonCount, len(found))
 	for i, c := range found {
@@ -93,19 +93,19 @@ func (l *DeadLetters) Correct(ctx context.Context, d DeadLetter) error {
 // the key's events that still wait.
 //
 // Retry returns the number of dead letters that this call has changed, also with an error.
-func (l *DeadLetters) Retry(ctx context.Context, f Filter) (int, error) {
+func (l *DeadLetters) Retry(ctx context.Context, f DeadLetterFilter) (int, error) {
 	return changeDeadLetters(ctx, f, l.table.Retry)
 }
 
 // Delete deletes dead letters. A copy that arrives within the inbox's window is still ignored. The
 // results are those of [DeadLetters.Retry].
-func (l *DeadLetters) Delete(ctx context.Context, f Filter) (int, error) {
+func (l *DeadLetters) Delete(ctx context.Context, f DeadLetterFilter) (int, error) {
 	return changeDeadLetters(ctx, f, l.table.Delete)
 }
 
-func changeDeadLetters(ctx context.Context, f Filter, change func(context.Context, failed.Filter, func(int)) (int, error)) (int, error) {
+func changeDeadLetters(ctx context.Context, f DeadLetterFilter, change func(context.Context, failed.Filter, func(int)) (int, error)) (int, error) {
 	if f.ID == "" && f.Reason == "" && !f.All {
-		return 0, invalidf("onceline: select the dead letters with Filter.ID, Reason or All")
+		return 0, invalidf("onceline: select the dead letters with DeadLetterFilter.ID, Reason or All")
 	}
 	return change(ctx, f.internal(), nil)
 }

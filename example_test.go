@@ -133,13 +133,13 @@ func ExampleDeadLetters() {
 	}))
 	check(s.Run(running))
 
-	for d, err := range s.DeadLetters().List(ctx, onceline.Filter{Group: "billing"}) {
+	for d, err := range s.DeadLetters().List(ctx, onceline.DeadLetterFilter{Group: "billing"}) {
 		check(err)
 		fmt.Println(d.ID, d.Error)
 		d.Body = []byte(`{"Customer": "c4", "Cents": 4200}`)
 		check(s.DeadLetters().Correct(ctx, d))
 	}
-	n, err := s.DeadLetters().Retry(ctx, onceline.Filter{Group: "billing", ID: "order-17"})
+	n, err := s.DeadLetters().Retry(ctx, onceline.DeadLetterFilter{Group: "billing", ID: "order-17"})
 	check(err)
 	fmt.Println(n, "scheduled for a retry")
 	// Output:

@@ -37,6 +37,8 @@ type group struct {
 	name, consumer string
 	entity         broker.Entity
 	external       bool
+	idFrom         func(*broker.Message) string // may be nil
+	subscribed     atomic.Bool
 
 	// These handlers find their [attempt] in the context.
 	traced      broker.Handler // the user's handler

@@ -3,6 +3,7 @@ package onceline
 import (
 	"cmp"
 	"encoding/json"
+	"reflect"
 	"time"
 
 	"github.com/onceline/onceline/broker"
@@ -13,8 +14,10 @@ type TopicOption func(*topicSettings)
 
 type topicSettings struct {
 	ordered, noResend bool
+	hasCodec          bool
 	marshal           func(any) ([]byte, error)
 	unmarshal         func([]byte, any) error
+	idFrom            func(*broker.Message) string
 	adjust            func(*broker.Entity)
 }
 
@@ -23,9 +26,20 @@ type topicSettings struct {
 func Ordered() TopicOption { return func(s *topicSettings) { s.ordered = true } }
 
 // Codec sets the format of the bodies. The functions work like those of encoding/json: marshal gets
-// a T, and unmarshal a *T. The default is JSON, except that a []byte is the body itself.
+// a T, and unmarshal a *T. If T is a pointer, as with Protocol Buffers, unmarshal gets a T that
+// points to a new value. The default is JSON, except that a []byte is the body itself.
 func Codec(marshal func(value any) ([]byte, error), unmarshal func(body []byte, value any) error) TopicOption {
-	return func(s *topicSettings) { s.marshal, s.unmarshal = marshal, unmarshal }
+	return func(s *topicSettings) { s.marshal, s.unmarshal, s.hasCodec = marshal, unmarshal, true }
+}
+
+// decodeTarget returns the argument with which a [Codec] fills *value.
+func decodeTarget[T any](value *T) any {
+	v := reflect.ValueOf(value).Elem()
+	if v.Kind() != reflect.Pointer {
+		return value
+	}
+	v.Set(reflect.New(v.Type().Elem()))
+	return *value
 }
 
 func marshalDefault(value any) ([]byte, error) {
@@ -41,6 +55,13 @@ func unmarshalDefault(body []byte, value any) error {
 		return nil
 	}
 	return json.Unmarshal(body, value)
+}
+
+// IDFrom takes the ID of a received event from a header or the body, for a producer that doesn't
+// use Onceline. id must return the same value for every copy. If it returns "" or panics, the ID is
+// unchanged. A panic is reported to [Config].ErrorHook.
+func IDFrom(id func(m *broker.Message) string) TopicOption {
+	return func(s *topicSettings) { s.idFrom = id }
 }
 
 // NoResend is for a topic with a consumer that has no inbox. If a publish gets no response until
@@ -64,7 +85,6 @@ type handlerSettings struct {
 	timeout     time.Duration
 	workers     int // zero for the default, which depends on groupCommit
 	groupCommit bool
-	idFrom      func(*broker.Message) string
 }
 
 func defaultSettings(c Config) handlerSettings {
@@ -115,9 +135,3 @@ func Workers(n int) HandlerOption { return func(s *handlerSettings) { s.workers 
 // handler. If one event fails, the handler may run again for the others; only one run commits.
 // See [dedup.GroupCommit]. It is an error with [Topic.HandleExternal].
 func GroupCommit() HandlerOption { return func(s *handlerSettings) { s.groupCommit = true } }
-
-// IDFrom takes the ID of an event from a header or the body, for a producer that doesn't use
-// Onceline. id must return the same value for every copy. If it returns "", the ID is unchanged.
-func IDFrom(id func(m *broker.Message) string) HandlerOption {
-	return func(s *handlerSettings) { s.idFrom = id }
-}

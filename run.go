@@ -155,7 +155,10 @@ func (r *run) startTopic(ctx context.Context, conn broker.Conn, t *topic) error 
 		entities = nil
 	}
 	for _, e := range entities {
-		if err := r.setUp(ctx, "set up topic "+e.Topic, func(ctx context.Context) error { return conn.Ensure(ctx, e) }); err != nil {
+		err := r.setUp(ctx, "set up topic "+e.Topic, func(ctx context.Context) error { return conn.Ensure(ctx, e) })
+		if errors.Is(err, broker.ErrConflict) {
+			return fmt.Errorf("%w; to use an existing entity, match its settings with the options onceline.Ordered and onceline.Entities, or in the broker's URL", err)
+		} else if err != nil {
 			return err
 		}
 	}
@@ -182,11 +185,14 @@ func (r *run) startGroup(ctx context.Context, conn broker.Conn, g *group) {
 	if g.entity.DeadLetter != "" {
 		r.start(func() error { return r.consume(ctx, conn, g, g.entity.DeadLetters(), g.collectDeadLetter, 1) })
 	}
+	if r.link.profile.scheme == "pubsub" { // it reports no backlog, so OncelineBacklogUnknown would always fire
+		return
+	}
 	live := g.entity
 	live.DeadLetter = "" // the table has the dead letters
 	r.start(func() error {
 		return r.telemetry.brokers.WatchBacklog(ctx, conn, live, brokerotel.BacklogOptions{ErrorHook: func(err error) {
-			if !errors.Is(err, broker.ErrUnsupported) { // Pub/Sub never reports a backlog
+			if !errors.Is(err, broker.ErrUnsupported) {
 				r.report(err)
 			}
 		}})
@@ -206,6 +212,10 @@ func (r *run) consume(ctx context.Context, conn broker.Conn, g *group, e broker.
 		return err
 	}
 	defer func() { r.report(closeInTime(receiver)) }()
+	if e == g.entity {
+		g.subscribed.Store(true)
+		defer g.subscribed.Store(false)
+	}
 	// h postpones a message only if it can't be stored, which must never dead-letter it.
 	return broker.Consume(ctx, receiver, h, broker.ConsumeOptions{Workers: workers, Pauser: &r.pauser, MaxOutage: broker.MaxDelay, DrainTimeout: drainTimeout, ErrorHook: r.report})
 }

@@ -141,7 +141,7 @@ func (s *Service) open(ctx context.Context) (err error) {
 	if c.Store.NoVerify {
 		return nil
 	}
-	return s.table.Verify(ctx)
+	return errors.Join(s.db.VerifyOutbox(ctx), s.table.Verify(ctx))
 }
 
 func invalidf(format string, args ...any) error {

@@ -53,23 +53,35 @@ func (s *Service) registerMetrics(groups []*group) (unregister func(), err error
 	dead, err1 := meter.Int64ObservableGauge("onceline.dead_letter.messages", metric.WithUnit("{message}"), metric.WithDescription("Number of dead letters."))
 	waiting, err2 := meter.Int64ObservableGauge("onceline.retry.messages", metric.WithUnit("{message}"),
 		metric.WithDescription("Number of stored messages that wait for their next attempt, or for an earlier message of their key."))
-	if err := errors.Join(err1, err2); err != nil {
+	up, err3 := meter.Int64ObservableGauge("onceline.backlog.up", metric.WithDescription("1 if the last query for a backlog succeeded, otherwise 0."))
+	if err := errors.Join(err1, err2, err3); err != nil {
 		return nil, err
 	}
 	registration, err := meter.RegisterCallback(func(ctx context.Context, o metric.Observer) error {
+		for _, g := range groups {
+			select {
+			case <-s.topics[g.entity.Topic].ensured: // WatchBacklog has taken over
+			default:
+				o.ObserveInt64(up, 0, groupAttributes(g.entity.Topic, g.name))
+			}
+		}
 		counts, err := s.countStored(ctx, groups)
 		if err != nil { // returning it would fail the export of all metrics
 			s.config.ErrorHook(fmt.Errorf("count the failed messages: %w", err))
 		}
 		for _, c := range counts {
-			group := metric.WithAttributes(attribute.String("messaging.destination.name", c.Topic), attribute.String("onceline.group", c.Group))
+			group := groupAttributes(c.Topic, c.Group)
 			o.ObserveInt64(dead, c.Dead, group)
 			o.ObserveInt64(waiting, c.Retrying, group, metric.WithAttributes(attribute.String("onceline.state", "retrying")))
 			o.ObserveInt64(waiting, c.Blocked, group, metric.WithAttributes(attribute.String("onceline.state", "blocked")))
 		}
 		return nil
-	}, dead, waiting)
+	}, dead, waiting, up)
 	return func() { s.report(registration.Unregister()) }, err
+}
+
+func groupAttributes(topic, group string) metric.MeasurementOption {
+	return metric.WithAttributes(attribute.String("messaging.destination.name", topic), attribute.String("onceline.group", group))
 }
 
 // countStored returns the counts of the table by consumer, with zeros for groups without rows.

@@ -7,6 +7,7 @@ import (
 	"database/sql"
 	"encoding/hex"
 	"fmt"
+	"math"
 	"net/url"
 	"regexp"
 	"slices"
@@ -70,6 +71,19 @@ func checkName(name string, valid *regexp.Regexp) error {
 	return nil
 }
 
+var separators = strings.NewReplacer(".", "-", "_", "-")
+
+// checkDistinctLocked refuses a topic that some broker would confuse with a declared one. Service Bus
+// ignores case, and SQS, NATS and Kafka treat a dot like another separator.
+func (s *Service) checkDistinctLocked(name string) error {
+	for other := range s.topics {
+		if other != name && strings.EqualFold(separators.Replace(other), separators.Replace(name)) {
+			return invalidf("it differs from topic %q only in case or separators, which some brokers ignore", other)
+		}
+	}
+	return nil
+}
+
 // NewTopic declares a topic that the service publishes to or handles. Call it before [Service.Run].
 // name must be portable; see [broker.Entity].
 //
@@ -81,7 +95,7 @@ func NewTopic[T any](s *Service, name string, options ...TopicOption) *Topic[T] 
 	}
 	entity := s.link.profile.entity(name, "", t.settings)
 	t.invalid = s.declare(fmt.Sprintf("topic %q", name), func() error {
-		if err := checkName(name, topicName); err != nil {
+		if err := cmp.Or(checkName(name, topicName), s.checkDistinctLocked(name)); err != nil {
 			return err
 		}
 		switch t.shared = s.topics[name]; {
@@ -194,6 +208,9 @@ func (t *Topic[T]) addGroup(name string, f func(context.Context, *sql.Tx, Event[
 		return
 	}
 	g := &group{s: t.s, name: name, consumer: failed.Consumer(t.name, name), entity: t.s.link.profile.entity(t.name, name, t.settings), handlerSettings: t.s.defaults, external: external}
+	if t.settings.idFrom != nil {
+		g.idFrom = t.readID
+	}
 	for _, apply := range options {
 		apply(&g.handlerSettings)
 	}
@@ -221,11 +238,26 @@ func (t *Topic[T]) addGroup(name string, f func(context.Context, *sql.Tx, Event[
 	})
 }
 
+// readID calls the function of [IDFrom]. That happens before the message can be stored, so a panic
+// would otherwise crash every replica, without ever counting as an attempt.
+func (t *Topic[T]) readID(m *broker.Message) string {
+	defer func() {
+		if v := recover(); v != nil {
+			t.s.config.ErrorHook(fmt.Errorf("%s: IDFrom panicked on message %q: %v", t.name, m.ID, v))
+		}
+	}()
+	return t.settings.idFrom(m)
+}
+
 func (t *Topic[T]) decode(d *broker.Delivery) (Event[T], error) {
 	e := Event[T]{ID: d.ID, Key: d.Key, Attempt: d.Attempt.Number}
 	// The reserved headers describe this delivery. They would misroute an event that is published again.
 	e.Headers = slices.DeleteFunc(slices.Clone(d.Headers), func(h broker.Header) bool { return strings.HasPrefix(h.Key, broker.ReservedPrefix) })
-	if err := t.settings.unmarshal(d.Body, &e.Value); err != nil {
+	var target any = &e.Value
+	if t.settings.hasCodec {
+		target = decodeTarget(&e.Value)
+	}
+	if err := t.settings.unmarshal(d.Body, target); err != nil {
 		return e, broker.Poison(fmt.Errorf("decode the body as %T: %w", e.Value, err))
 	}
 	return e, nil
@@ -246,4 +278,31 @@ func (t *Topic[T]) TestHandler(group string) broker.Handler {
 	}
 	err := broker.Errorf(broker.ErrInvalid, t.s.invalid, "onceline: group %q of %s has no handler", group, t.name)
 	return func(context.Context, *broker.Delivery) error { return err }
+}
+
+// TestPublished returns the events that committed transactions have published to the topic, oldest
+// first and with any copies. It reads the outbox, so it is for tests that don't call [Service.Run].
+// NotBefore is set for the events that are still delayed.
+func (t *Topic[T]) TestPublished(ctx context.Context) ([]Event[T], error) {
+	if t.invalid != nil {
+		return nil, t.invalid
+	}
+	rows, err := t.s.db.ListOutbox(ctx, dedup.OutboxQuery{Topic: t.name, Limit: math.MaxInt32})
+	if err != nil {
+		return nil, err
+	}
+	events := make([]Event[T], len(rows))
+	for i, row := range rows {
+		m, err := t.s.db.OutboxMessage(ctx, t.name, row.Seq)
+		if err == nil {
+			events[i], err = t.decode(&broker.Delivery{Message: m})
+		}
+		if err != nil {
+			return nil, fmt.Errorf("onceline: read event %q of %s: %w", row.ID, t.name, err)
+		}
+		if row.Status == dedup.RowDelayed {
+			events[i].NotBefore = row.Due
+		}
+	}
+	return events, nil
 }

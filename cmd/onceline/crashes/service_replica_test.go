@@ -151,7 +151,7 @@ func (r *serviceReplica) handle(ctx context.Context, s session, idempotencyKey s
 
 // repairDeadLetters corrects and retries a dead letter once the rest of its key is finished.
 func (r *serviceReplica) repairDeadLetters(ctx context.Context, s *onceline.Service) error {
-	for d, err := range s.DeadLetters().List(ctx, onceline.Filter{Topic: r.spec.Cell}) {
+	for d, err := range s.DeadLetters().List(ctx, onceline.DeadLetterFilter{Topic: r.spec.Cell}) {
 		if err != nil {
 			return err
 		}
@@ -162,7 +162,7 @@ func (r *serviceReplica) repairDeadLetters(ctx context.Context, s *onceline.Serv
 		if err := s.DeadLetters().Correct(ctx, d); err != nil {
 			return err
 		}
-		if _, err := s.DeadLetters().Retry(ctx, onceline.Filter{ID: d.ID}); err != nil {
+		if _, err := s.DeadLetters().Retry(ctx, onceline.DeadLetterFilter{ID: d.ID}); err != nil {
 			return err
 		}
 	}

@@ -90,3 +90,15 @@ func TestConsoleWorksBeforeTheBrokerIsConnected(t *testing.T) {
 		wantInvalid(y.T, err, "ConsoleToken")
 	})
 }
+
+func TestHealthReportsGroupsThatAreNotSubscribed(t *testing.T) {
+	inVirtualTime(t, func(y *system) {
+		s := y.open()
+		onceline.NewTopic[string](s, "orders").Handle("billing", succeed)
+		y.visit(s.Admin(), "GET", "/health", 503, "orders/billing")
+		stop := y.run(s)
+		y.await("health", func() bool { return status(s, "/health") == 200 })
+		stop()
+		y.visit(s.Admin(), "GET", "/health", 503, "orders/billing")
+	})
+}

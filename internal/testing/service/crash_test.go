@@ -65,7 +65,7 @@ func TestEventThatCrashesTheProcessRunsOutOfAttempts(t *testing.T) {
 			y.exec("UPDATE onceline_failed SET due = 0") // skip the wait for the leases
 		}
 		equal(y.T, "effects", y.applied("k"), "k-0", "k-2")
-		if all := y.deadLetters(s, onceline.Filter{}); len(all) != 1 || !strings.Contains(all[0].Error, "crash") {
+		if all := y.deadLetters(s, onceline.DeadLetterFilter{}); len(all) != 1 || !strings.Contains(all[0].Error, "crash") {
 			y.Errorf("dead letters: %+v", all)
 		}
 	})

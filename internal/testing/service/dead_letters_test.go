@@ -23,7 +23,7 @@ func TestUndecodableBodyIsKeptAndCanBeCorrected(t *testing.T) {
 		y.send("orders", m)
 		y.send("orders", broker.Message{ID: "empty"})
 		y.awaitRows(2, deadRows)
-		f := onceline.Filter{Topic: "orders", Group: "billing", ID: "bad"}
+		f := onceline.DeadLetterFilter{Topic: "orders", Group: "billing", ID: "bad"}
 		d := y.deadLetters(r.Service, f)[0]
 		equal(y.T, "key and body", []string{d.Key, string(d.Body)}, m.Key, string(m.Body))
 		d.Body = []byte(`"right"`)
@@ -59,7 +59,7 @@ func TestTwoOperatorsRetryOneGroupInKeyOrder(t *testing.T) {
 		y.publish(replica{s, orders, y.run(s)}, numbered("key-", n)...)
 		y.awaitRows(2*n, deadRows)
 		letters := s.DeadLetters()
-		reasons, err := letters.Reasons(y.Context(), onceline.Filter{Group: "billing"})
+		reasons, err := letters.Reasons(y.Context(), onceline.DeadLetterFilter{Group: "billing"})
 		check(y.T, err)
 		equal(y.T, "reasons", reasons, onceline.ReasonCount{Topic: "orders", Group: "billing", Reason: "no customer for *", Count: n})
 		healed.Store(true)
@@ -67,7 +67,7 @@ func TestTwoOperatorsRetryOneGroupInKeyOrder(t *testing.T) {
 		var retried atomic.Int64
 		for range 2 {
 			operators.Go(func() {
-				n, err := letters.Retry(y.Context(), onceline.Filter{Group: "billing", Reason: reasons[0].Reason})
+				n, err := letters.Retry(y.Context(), onceline.DeadLetterFilter{Group: "billing", Reason: reasons[0].Reason})
 				if retried.Add(int64(n)); err != nil {
 					y.Error(err)
 				}
@@ -76,11 +76,11 @@ func TestTwoOperatorsRetryOneGroupInKeyOrder(t *testing.T) {
 		operators.Wait()
 		y.awaitRows(0, waitingRows)
 		equal(y.T, "effects", y.applied(""), numbered("billingkey-", n)...)
-		if _, err := letters.Delete(y.Context(), onceline.Filter{Topic: "orders"}); !errors.Is(err, broker.ErrInvalid) {
+		if _, err := letters.Delete(y.Context(), onceline.DeadLetterFilter{Topic: "orders"}); !errors.Is(err, broker.ErrInvalid) {
 			y.Errorf("deleting without a selection: %v", err)
 		}
-		listed := len(y.deadLetters(s, onceline.Filter{Topic: "orders"}))
-		deleted, err := letters.Delete(y.Context(), onceline.Filter{All: true})
+		listed := len(y.deadLetters(s, onceline.DeadLetterFilter{Topic: "orders"}))
+		deleted, err := letters.Delete(y.Context(), onceline.DeadLetterFilter{All: true})
 		check(y.T, err)
 		equal(y.T, "retried, listed, deleted and left", []int{int(retried.Load()), listed, deleted, y.count(deadRows)}, n, n, n, 0)
 	})
@@ -101,7 +101,7 @@ func TestRetriedDeadLetterGoesBeforeTheWaitingEventsOfItsKey(t *testing.T) {
 		y.publish(r, numbered("k-", 3)...)
 		y.awaitRows(2, waitingRows)
 		healed.Store(true)
-		_, err := r.DeadLetters().Retry(y.Context(), onceline.Filter{All: true})
+		_, err := r.DeadLetters().Retry(y.Context(), onceline.DeadLetterFilter{All: true})
 		check(y.T, err)
 		time.Sleep(50 * time.Second)
 		equal(y.T, "effects during the postponement", y.applied(""), "k-0")
@@ -119,7 +119,7 @@ func TestBrokersDeadLettersAreCollectedUnlessApplied(t *testing.T) {
 			y.send("orders.billing.dead", broker.Message{ID: id, Body: []byte(`""`), Headers: broker.Headers{{Key: "onceline-dead-letter-reason", Value: "limit"}}})
 		}
 		time.Sleep(time.Second)
-		if all := y.deadLetters(r.Service, onceline.Filter{}); len(all) != 1 || all[0].ID != "lost" || !strings.HasSuffix(all[0].Error, ": limit") {
+		if all := y.deadLetters(r.Service, onceline.DeadLetterFilter{}); len(all) != 1 || all[0].ID != "lost" || !strings.HasSuffix(all[0].Error, ": limit") {
 			y.Fatalf("dead letters: %+v", all)
 		}
 	})

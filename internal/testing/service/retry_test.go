@@ -164,7 +164,7 @@ func TestCopyOfAStoredEventHasNoEffectAfterItsMarkerHasExpired(t *testing.T) {
 		y.publish(r, "k-0")
 		y.awaitRows(1, deadRows)
 		sendLateCopy("k-1")
-		_, err := r.DeadLetters().Retry(y.Context(), onceline.Filter{ID: "k-0"})
+		_, err := r.DeadLetters().Retry(y.Context(), onceline.DeadLetterFilter{ID: "k-0"})
 		check(y.T, err)
 		y.awaitRows(2, "effects")
 		sendLateCopy("k-2")
@@ -196,7 +196,7 @@ func TestEveryKindOfFailureRunsOutOfAttempts(t *testing.T) {
 		y.publish(r, "panic", "nil", "statement", "otherStore", "rollback")
 		y.awaitRows(5, deadRows+" AND attempts = 2")
 		equal(y.T, "effects", y.applied(""))
-		equal(y.T, "reason", []string{y.deadLetters(r.Service, onceline.Filter{ID: "panic"})[0].Reason}, "handler panicked: bad")
+		equal(y.T, "reason", []string{y.deadLetters(r.Service, onceline.DeadLetterFilter{ID: "panic"})[0].Reason}, "handler panicked: bad")
 	})
 }
 

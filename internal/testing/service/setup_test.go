@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -136,9 +137,9 @@ func TestSlowHandlersLeaveConnectionsForRequests(t *testing.T) {
 func TestDelayCodecAndIDFrom(t *testing.T) {
 	inVirtualTime(t, func(y *system) {
 		s := y.open()
-		orders := onceline.NewTopic[string](s, "orders", onceline.Codec(xml.Marshal, xml.Unmarshal))
-		orders.Handle("billing", func(ctx context.Context, tx *sql.Tx, e event) error { return y.apply(ctx, tx, e.ID+e.Value) },
+		orders := onceline.NewTopic[string](s, "orders", onceline.Codec(xml.Marshal, xml.Unmarshal),
 			onceline.IDFrom(func(m *broker.Message) string { return m.Headers.Get("event") }))
+		orders.Handle("billing", func(ctx context.Context, tx *sql.Tx, e event) error { return y.apply(ctx, tx, e.ID+e.Value) })
 		y.run(s)
 		check(y.T, s.InTx(y.Context(), func(tx *sql.Tx) error {
 			wantInvalid(y.T, orders.Publish(y.Context(), tx, event{ID: "first"}, event{}), "no ID")
@@ -174,5 +175,45 @@ func TestHandlerPassesBrokertest(t *testing.T) {
 				},
 			}
 		},
+	})
+}
+
+func TestOpenChecksTheOutbox(t *testing.T) {
+	y := newSystem(t, "postgres")
+	y.open()
+	u, err := url.Parse(y.config.Database)
+	check(t, err)
+	role := strings.TrimPrefix(u.Path, "/")
+	y.exec("CREATE ROLE " + role + " LOGIN PASSWORD 'secret'")
+	y.exec("GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO " + role)
+	u.User = url.UserPassword(role, "secret")
+	y.config.Database = u.String()
+	y.open()
+	y.exec("REVOKE DELETE ON onceline_outbox FROM " + role)
+	if _, err := onceline.Open(t.Context(), y.config); !strings.Contains(fmt.Sprint(err), "onceline_outbox") {
+		t.Errorf("got %v, want an error that names the table", err)
+	}
+}
+
+func TestPublishedEventsAreThoseOfCommittedHandlers(t *testing.T) {
+	onEachStore(t, func(y *system) {
+		s, later := y.open(), time.Now().Add(time.Hour).Truncate(time.Second)
+		orders, invoices := onceline.NewTopic[string](s, "orders"), onceline.NewTopic[string](s, "invoices")
+		results := map[string]error{"failing": errRefused}
+		orders.Handle("billing", func(ctx context.Context, tx *sql.Tx, e event) error {
+			return errors.Join(invoices.Publish(ctx, tx, e, event{ID: "reminder", NotBefore: later}), results[e.ID])
+		})
+		for _, id := range []string{"a", "failing", "a"} {
+			d := &broker.Delivery{Message: broker.Message{ID: id, Key: "k", Body: []byte(`"tea"`)}}
+			if err := orders.TestHandler("billing")(y.Context(), d); !errors.Is(err, results[id]) {
+				y.Fatalf("event %s: %v", id, err)
+			}
+		}
+		got, err := invoices.TestPublished(y.Context())
+		check(y.T, err)
+		if len(got) != 2 || !got[0].NotBefore.IsZero() || !got[1].NotBefore.Equal(later) {
+			y.Fatalf("published %+v", got)
+		}
+		equal(y.T, "first event", []string{got[0].ID, got[0].Key, got[0].Value}, "a", "k", "tea")
 	})
 }

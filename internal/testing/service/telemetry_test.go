@@ -20,7 +20,25 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/localstack"
 )
+
+// collect returns the name of each metric, and a line for each of its integer data points.
+func (y *system) collect(reader sdkmetric.Reader) (samples []string) {
+	var all metricdata.ResourceMetrics
+	check(y.T, reader.Collect(y.Context(), &all))
+	for _, scope := range all.ScopeMetrics {
+		for _, m := range scope.Metrics {
+			gauge, _ := m.Data.(metricdata.Gauge[int64])
+			sum, _ := m.Data.(metricdata.Sum[int64])
+			samples = append(samples, m.Name+" ")
+			for _, p := range append(gauge.DataPoints, sum.DataPoints...) {
+				samples = append(samples, fmt.Sprint(m.Name, " ", p.Attributes.Encoded(attribute.DefaultEncoder()), " ", p.Value))
+			}
+		}
+	}
+	return samples
+}
 
 func TestMetricsCoverTheOutboxTheGroupsAndTheTable(t *testing.T) {
 	defer otel.SetMeterProvider(noop.NewMeterProvider())
@@ -36,19 +54,7 @@ func TestMetricsCoverTheOutboxTheGroupsAndTheTable(t *testing.T) {
 			return r.orders.Publish(y.Context(), tx, event{ID: "late", NotBefore: time.Now().Add(time.Hour)})
 		}))
 		time.Sleep(2 * time.Second)
-		var all metricdata.ResourceMetrics
-		check(y.T, reader.Collect(y.Context(), &all))
-		var samples []string
-		for _, scope := range all.ScopeMetrics {
-			for _, m := range scope.Metrics {
-				gauge, _ := m.Data.(metricdata.Gauge[int64])
-				sum, _ := m.Data.(metricdata.Sum[int64])
-				samples = append(samples, m.Name+" ")
-				for _, p := range append(gauge.DataPoints, sum.DataPoints...) {
-					samples = append(samples, fmt.Sprint(m.Name, " ", p.Attributes.Encoded(attribute.DefaultEncoder()), " ", p.Value))
-				}
-			}
-		}
+		samples := y.collect(reader)
 		for _, want := range [][2]string{
 			{"dead_letter.messages", "=billing 1"}, {"retry.messages", "=retrying 1"}, {"retry.messages", "=blocked 2"},
 			{"dedup.messages", "=applied 1"}, {"dedup.messages", "=failed 3"}, {"dedup.messages", "=in_flight 0"}, {"dedup.decisions", "=poison 1"},
@@ -59,6 +65,46 @@ func TestMetricsCoverTheOutboxTheGroupsAndTheTable(t *testing.T) {
 			}) {
 				y.Fatalf("no sample matches %q:\n%s", want, strings.Join(samples, "\n"))
 			}
+		}
+	})
+}
+
+func TestBacklogIsDownUntilTheBrokerIsReached(t *testing.T) {
+	defer otel.SetMeterProvider(noop.NewMeterProvider())
+	otel.SetMeterProvider(noop.NewMeterProvider()) // takes over the instruments of earlier tests
+	inVirtualTime(t, func(y *system) {
+		reader, start := sdkmetric.NewManualReader(), time.Now()
+		otel.SetMeterProvider(sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader)))
+		y.config.Dial = func(ctx context.Context, url string) (broker.Conn, error) {
+			if time.Since(start) < 11*time.Second {
+				return nil, errRefused
+			}
+			return broker.Open(ctx, url)
+		}
+		y.start(succeed)
+		for _, want := range []string{"0", "1"} {
+			time.Sleep(10 * time.Second)
+			var values []string
+			for _, sample := range y.collect(reader) {
+				if f := strings.Fields(sample); len(f) == 3 && f[0] == "onceline.backlog.up" {
+					values = append(values, f[2])
+				}
+			}
+			equal(y.T, "onceline.backlog.up", values, want)
+		}
+	})
+}
+
+func TestBacklogOfPubSubIsNotReportedAsDown(t *testing.T) {
+	defer otel.SetMeterProvider(noop.NewMeterProvider())
+	otel.SetMeterProvider(noop.NewMeterProvider()) // takes over the instruments of earlier tests
+	onEachBroker(t, []string{"pubsub"}, func(y *system, _ localstack.Emulator) {
+		reader := sdkmetric.NewManualReader()
+		otel.SetMeterProvider(sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader)))
+		y.publish(y.start(succeed), "a")
+		y.awaitRows(1, "effects")
+		if slices.Contains(y.collect(reader), "onceline.backlog.up ") {
+			y.Error("onceline.backlog.up is exported")
 		}
 	})
 }
