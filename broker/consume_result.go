@@ -12,7 +12,7 @@ func (c *consumer) applyResultLocked(call handlerCall, err error) error {
 	attempt, outcome := max(t.d.Attempt.Number, 1), ""
 	if err == nil {
 		c.stall.progressed = true
-		if c.outage.recordSuccess(call.afterOutageBegan) {
+		if !call.skipped && c.outage.recordSuccess(call.afterOutageBegan) {
 			c.pool.work.Broadcast()
 		}
 	}

@@ -33,6 +33,7 @@ type handlerCall struct {
 	began       time.Time // zero unless it is timed
 	failedBatch int       // the size of the batch that failed as a whole; see BatchHandler
 
+	skipped          bool // the delivery is for another group, so its ack is no sign of a recovery
 	inOutage         bool // it started during an outage
 	afterOutageBegan bool // it started during an outage, or before the recovery was trusted
 
@@ -99,9 +100,15 @@ func (w *worker) run() {
 			ctx := w.beginCallLocked(t)
 			w.mu.Unlock()
 			inHandler = true
-			err := w.callHandler(ctx, new(t.d))
+			var err error
+			d := new(t.d)
+			skipped := d.isForOtherGroup()
+			if !skipped {
+				err = w.callHandler(ctx, d)
+			}
 			inHandler = false
 			w.mu.Lock()
+			w.call.skipped = skipped
 			w.endCallLocked(err)
 		}
 	}
@@ -194,9 +201,6 @@ func (w *worker) beginCallLocked(t *task) context.Context {
 
 // callHandler calls the handler with the timeout, and turns a panic into an error.
 func (c *consumer) callHandler(ctx context.Context, d *Delivery) error {
-	if d.isForOtherGroup() {
-		return nil
-	}
 	timeout := c.opts.HandlerTimeout
 	if timeout == 0 {
 		return usableError(callRecovering(ctx, c.handler, d))

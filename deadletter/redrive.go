@@ -18,10 +18,10 @@ import (
 // the entity given as from, and takes the messages that match o.Filter. It removes each message
 // after the broker has confirmed its copy. If ctx ends, it first finishes the batch in flight.
 //
-// On SQS and RabbitMQ queues, the copy goes straight to the group's queue. Elsewhere it goes to
-// the topic with the group's address, and [broker.Consume] acks it in other groups without calling
-// their handlers. Other consumers of the topic see it. If the dead letter doesn't record its
-// group, all groups get the copy.
+// On SQS and RabbitMQ queues, the copy goes straight to the group's queue, if the credentials allow
+// that. Otherwise it goes to the topic with the group's address, and [broker.Consume] acks it in
+// other groups without calling their handlers. Other consumers of the topic see it. If the dead
+// letter doesn't record its group, all groups get the copy.
 //
 // A message keeps its ID and route. It gets a new Copy, so that no dedup window drops it. A
 // message without an ID gets one.
@@ -51,7 +51,7 @@ type redriver struct {
 	Options
 	conn       broker.Conn
 	topic      string
-	routes     map[[2]string]route // by Source and SourceTopic
+	routes     map[[2]string]route // by routeKey
 	publishers map[target]broker.Publisher
 }
 
@@ -60,6 +60,8 @@ type route struct {
 	redrive.Route
 	err error
 }
+
+func routeKey(m *broker.DeadLetteredMessage) [2]string { return [2]string{m.Source, m.SourceTopic} }
 
 // target is a topic, or a group's own queue.
 type target struct {
@@ -70,9 +72,11 @@ type target struct {
 // outgoing is a copy that is ready to be published.
 type outgoing struct {
 	broker.Message
-	to    target
-	queue string // empty if the copy goes to a topic
-	stays *error // receives the reason if the dead letter must stay
+	from     *broker.DeadLetteredMessage
+	fallback *redrive.Route
+	to       target
+	queue    string // empty if the copy goes to a topic
+	stays    *error // receives the reason if the dead letter must stay
 }
 
 // concernsOnlyMessage reports whether a redrive can continue with other messages after err.
@@ -81,7 +85,7 @@ func concernsOnlyMessage(err error) bool {
 }
 
 // prepare returns the copies of the selected messages. It sets stays[i] for a message without one.
-func (r *redriver) prepare(ctx context.Context, selected []*broker.DeadLetteredMessage, stays []error) (copies []outgoing, _ error) {
+func (r *redriver) prepare(ctx context.Context, selected []*broker.DeadLetteredMessage, stays []error) (copies []outgoing, err error) {
 	if len(r.routes)+len(r.publishers) > maxCached {
 		clear(r.routes)
 		if err := r.closePublishers(ctx); err != nil {
@@ -89,17 +93,24 @@ func (r *redriver) prepare(ctx context.Context, selected []*broker.DeadLetteredM
 		}
 	}
 	for i, m := range selected {
-		switch out, err := r.copyOf(ctx, m); {
-		case err == nil:
-			out.stays = &stays[i]
-			copies = append(copies, out)
-		case concernsOnlyMessage(err), errors.Is(err, broker.ErrUnroutable), errors.Is(err, broker.ErrNotFound):
-			stays[i] = err
-		default:
+		if copies, err = r.appendCopy(ctx, copies, m, &stays[i]); err != nil {
 			return nil, err
 		}
 	}
 	return copies, nil
+}
+
+// appendCopy appends the copy of m, or sets stays. It returns an error if the redrive can't continue.
+func (r *redriver) appendCopy(ctx context.Context, copies []outgoing, m *broker.DeadLetteredMessage, stays *error) ([]outgoing, error) {
+	out, err := r.copyOf(ctx, m)
+	switch *stays = err; {
+	case err == nil:
+		out.stays = stays
+		return append(copies, out), nil
+	case concernsOnlyMessage(err), errors.Is(err, broker.ErrUnroutable), errors.Is(err, broker.ErrNotFound):
+		return copies, nil
+	}
+	return copies, err
 }
 
 func (r *redriver) copyOf(ctx context.Context, m *broker.DeadLetteredMessage) (outgoing, error) {
@@ -118,14 +129,14 @@ func (r *redriver) copyOf(ctx context.Context, m *broker.DeadLetteredMessage) (o
 		}
 	}
 	if way.Group != "" {
-		c.Copy += redrive.Address(c.To, way.Group)
+		c.Copy += redrive.Address(redrive.Scope(cmp.Or(c.Topic, c.To), c.Headers), way.Group)
 	}
 	to := target{c.To, way.Queue != ""}
 	err := r.openPublisher(ctx, to)
 	if err == nil && !to.direct && r.Shared != nil {
 		r.Shared(m, way.Group != "")
 	}
-	return outgoing{Message: c.Message, to: to, queue: way.Queue}, err
+	return outgoing{Message: c.Message, from: m, fallback: way.Fallback, to: to, queue: way.Queue}, err
 }
 
 // newID returns an ID for a message without one. If the message has no position, the ID is random.
@@ -145,7 +156,7 @@ func (r *redriver) routeOf(ctx context.Context, m *broker.DeadLetteredMessage) r
 	case other, r.AllGroups, !r.conn.As(&router), router == nil:
 		return route{}
 	}
-	key := [2]string{m.Source, m.SourceTopic}
+	key := routeKey(m)
 	way, cached := r.routes[key]
 	if !cached {
 		way.Route, way.err = router.RedriveRoute(ctx, m, r.topic)
@@ -175,6 +186,8 @@ func (r *redriver) openPublisher(ctx context.Context, t target) error {
 }
 
 func (r *redriver) closePublishers(ctx context.Context) (err error) {
+	ctx, cancel := grace.Extend(ctx)
+	defer cancel()
 	for _, p := range r.publishers {
 		err = errors.Join(err, p.Close(ctx))
 	}
@@ -199,7 +212,12 @@ func (r *redriver) publish(ctx context.Context, copies []outgoing) (fatal error)
 			if *c.stays = err; i < len(receipts) {
 				*c.stays = receipts[i].Err
 			}
-			if fatal == nil && !concernsOnlyMessage(*c.stays) {
+			switch {
+			case fatal != nil, concernsOnlyMessage(*c.stays):
+			case c.fallback != nil && errors.Is(*c.stays, broker.ErrUnauthorized):
+				r.routes[routeKey(c.from)] = route{Route: *c.fallback}
+				copies, fatal = r.appendCopy(ctx, copies, c.from, c.stays)
+			default:
 				fatal = *c.stays
 			}
 		}

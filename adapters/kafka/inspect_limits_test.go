@@ -6,10 +6,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/broker/driver"
 )
 
 func TestInspectWaitsOutAQuota(t *testing.T) {
@@ -64,4 +66,22 @@ func TestInspectListsGroupsDespiteADeniedOne(t *testing.T) {
 		t.Fatalf("the groups are %+v: %v", groups, err)
 	}
 	warnings.Wait(t, broker.ErrUnauthorized)
+}
+
+// The user may not join the lock's group, and Kafka hides the other team's group from its listing.
+func TestRemovalKeepsTheRecordsOfAHiddenGroup(t *testing.T) {
+	t.Parallel()
+	c, _ := cluster(t, 1, kfake.EnableSASL(), kfake.EnableACLs(), kfake.Superuser("PLAIN", "root", "secret"), kfake.User("PLAIN", "app", "secret"))
+	as := func(user, group string) *inspected {
+		return &inspected{T: t, conn: dialURL(t, "kafka://"+user+":secret@"+c.ListenAddrs()[0]+"?sasl=plain"), e: broker.Entity{Topic: "t", Group: group}}
+	}
+	theirs, ours := as("root", "archive"), as("app", broker.DeadLetterGroup)
+	_, err := adminOf(theirs.conn).CreateACLs(theirs.ctx(),
+		kadm.NewACLs().Topics("t").Groups("t.dead-letters").Allow("User:app").Operations(kadm.OpAll).ResourcePatternType(kadm.ACLPatternLiteral))
+	theirs.check(err)
+	theirs.check(adminOf(theirs.conn).CommitAllOffsets(theirs.ctx(), "archive", kadm.Offsets{"t": {0: {Topic: "t", LeaderEpoch: -1}}}))
+	ours.publish(broker.Message{ID: "x", Headers: broker.Headers{{Key: driver.HeaderReason, Value: "bad"}}})
+	ours.check(ours.delete("x"))
+	ours.wantListed()
+	theirs.wantListed("x")
 }

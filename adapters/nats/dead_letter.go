@@ -126,7 +126,10 @@ func (r *receiver) isCopy(ctx context.Context, l *deadLetter, to string) bool {
 // lookup is denied, a first delivery is taken as the sign of a replay.
 func (r *receiver) wasRemoved(ctx context.Context, l *deadLetter, to string) bool {
 	m, err := r.readDuplicate(ctx, l, to)
-	return m == nil && (!r.c.lookupDenied(err) || l.attempts == 1)
+	if m != nil {
+		return r.c.mayBeRemovedByAck(ctx, to, l.duplicate)
+	}
+	return !r.c.lookupDenied(err) || l.attempts == 1
 }
 
 // readDuplicate returns the stored message that has l's dedup ID, or nil.

@@ -96,6 +96,21 @@ func (s *scanner) mustRemoveByAck(ctx context.Context) (bool, error) {
 	return s.scan.Removes, nil
 }
 
+// mayBeRemovedByAck reports whether a scan may have removed a message of a dead-letter topic
+// without deleting it. The server doesn't report which delivered messages are acked (NATS-F-700).
+func (c *conn) mayBeRemovedByAck(ctx context.Context, topic string, sequence uint64) bool {
+	ctx, done := c.whileConnected(ctx)
+	defer done()
+	e := broker.Entity{Topic: topic, Group: broker.DeadLetterGroup, Subscription: streamName(topic) + "/" + broker.DeadLetterGroup}
+	g, err := c.inspectGroup(ctx, e, scanning)
+	if err != nil {
+		return !c.lookupDenied(err)
+	}
+	info := g.stream.CachedInfo()
+	return (info.Config.DenyDelete || info.State.Consumers > len(g.consumers)) &&
+		slices.ContainsFunc(g.consumers, func(k jetstream.Consumer) bool { return k.CachedInfo().Delivered.Stream >= sequence })
+}
+
 // obstacleToDeleting returns why messages must not be deleted from the stream, or "".
 func (s *scanner) obstacleToDeleting(ctx context.Context) (string, error) {
 	info := s.stream.CachedInfo()

@@ -215,6 +215,24 @@ func redriveKeepsRoutingKey(s *inspected) {
 	}
 }
 
+func redriveFallsBackToTheExchange(s *inspected) {
+	raw, exchange := s.raw(), s.from.Topic+".events"
+	must(s, raw.ExchangeDeclare(exchange, "topic", true, false, false, false, nil))
+	e := broker.Entity{Topic: exchange + "/order.*", Group: "billing", DeadLetter: s.from.DeadLetter}
+	at.Ensure(s, s.conn, e)
+	ms := at.Messages(20, "m") // several batches
+	s.publish(exchange+"/order.placed", ms...)
+	s.settleAll(e, broker.DeadLetter, len(ms))
+	if r, err := deadletter.Redrive(s.Context(), s.dial("operator"), s.dead, e.Topic, deadletter.Options{}); err != nil || r.Done != int64(len(ms)) {
+		s.Fatalf("the redrive returned %+v: %v", r, err)
+	}
+	for i, d := range s.settleAll(e, broker.Ack, len(ms)) {
+		if d.ID != ms[i].ID || d.Route != "order.placed" {
+			s.Errorf("message %d has the ID %s and the route %s", i, d.ID, d.Route)
+		}
+	}
+}
+
 func TestScanOfClassicQueueEndsBeforeConsumerTimeout(t *testing.T) {
 	rabbittest.Run(t, func(t *testing.T, v *rabbittest.Virtual) {
 		s := &inspected{T: t, conn: dialVirtual(t, v, Queues(Classic)), from: orders, dead: orders.DeadLetters()}

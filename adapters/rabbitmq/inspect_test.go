@@ -28,7 +28,7 @@ import (
 )
 
 // inspected is a broker on which a policy gives the queues "limited.*" a delivery limit of 2,
-// and the user "reader" has only the read permission.
+// the user "reader" has only the read permission, and "operator" may also write to those names.
 type inspected struct {
 	*testing.T
 	kind       Kind
@@ -59,6 +59,7 @@ var inspectionCases = []inspectionCase{
 	{"broker's own dead letters", queueKinds, brokerDeadLettersKeepTheirHistory},
 	{"full queue", []Kind{Quorum}, fullQueueLosesNothing},
 	{"redrive keeps the routing key", queueKinds, redriveKeepsRoutingKey},
+	{"redrive without the default exchange", []Kind{Classic}, redriveFallsBackToTheExchange},
 	{"held messages", queueKinds, heldMessagesMakeScanIncomplete},
 	{"overlapping scans", queueKinds, overlappingScansMissNothingSilently},
 	{"priorities", queueKinds, prioritiesAreVisitedOnce},
@@ -91,9 +92,10 @@ func TestInspection(t *testing.T) {
 			eachInspectionCase(t, func(t *testing.T, kind Kind, test func(*inspected)) {
 				rabbittest.Run(t, func(t *testing.T, v *rabbittest.Virtual) {
 					must(t, v.SetPermissions("reader", emulator.Permissions{Read: ".*"}))
+					must(t, v.SetPermissions("operator", emulator.Permissions{Read: ".*", Write: "^limited"}))
 					test(&inspected{T: t, kind: kind, old: release == emulator.V3 && kind != Stream, address: "localhost", connect: v.Connect, virtual: v})
 				}, emulator.WithRelease(release),
-					emulator.WithUsers(emulator.User{Name: "guest", Password: "guest"}, emulator.User{Name: "reader", Password: "guest"}),
+					emulator.WithUsers(emulator.User{Name: "guest", Password: "guest"}, emulator.User{Name: "reader", Password: "guest"}, emulator.User{Name: "operator", Password: "guest"}),
 					emulator.WithPolicies(emulator.Policy{VHost: "/", Pattern: regexp.MustCompile("^limited"), ApplyTo: "queues",
 						Definition: wire.Table{{Name: "delivery-limit", Value: int64(2)}}}))
 			})
@@ -103,7 +105,7 @@ func TestInspection(t *testing.T) {
 
 func TestRealInspection(t *testing.T) {
 	type object = map[string]any
-	definitions := definitionsFile(t, map[string]emulator.Permissions{"reader": {Read: ".*"}},
+	definitions := definitionsFile(t, map[string]emulator.Permissions{"reader": {Read: ".*"}, "operator": {Read: ".*", Write: "^limited"}},
 		object{"vhost": "/", "name": "limited", "pattern": "^limited", "apply-to": "queues", "definition": object{"delivery-limit": 2}})
 	for name, options := range map[string][]servers.RabbitMQServerOption{"installed": {definitions}, "4.2.5": {definitions, servers.RabbitMQRelease("4.2.5")}} {
 		t.Run(name, func(t *testing.T) {

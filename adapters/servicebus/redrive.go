@@ -41,24 +41,27 @@ func (c *conn) RedriveRoute(ctx context.Context, m *broker.DeadLetteredMessage, 
 	for _, page := range pages {
 		rules = append(rules, page.Rules...)
 	}
+	remedy := redrivenFilter(r.Group)
 	switch {
-	case slices.ContainsFunc(rules, passesAll):
+	case slices.ContainsFunc(rules, func(rule admin.RuleProperties) bool { return passesAll(rule, remedy) }):
 	case len(rules) == 0 || slices.ContainsFunc(rules, mayDropCopy):
-		return r, broker.Errorf(broker.ErrUnroutable, nil, "the rules of %s may drop the copy; add a rule with the filter %s, without an action", m.Source, redrivenFilter)
+		return r, broker.Errorf(broker.ErrUnroutable, nil, "the rules of %s may drop the copy; add a rule with the filter %s, without an action", m.Source, remedy)
 	default:
-		c.ReportWarning(broker.Errorf(broker.ErrConflict, nil, "redrive to %s: the copies must pass its filter again; if that has changed since the messages arrived, it may drop them", m.Source))
+		c.ReportWarning(broker.Errorf(broker.ErrConflict, nil, "redrive to %s: the copies must pass its filter again; if that has changed since the messages arrived, it may drop them; a rule with the filter %s prevents that", m.Source, remedy))
 	}
 	return r, nil
 }
 
-// redrivenFilter is a SQL filter that passes every redriven copy.
-const redrivenFilter = "[" + driver.HeaderCopy + "] LIKE '" + redrive.CopyPrefix + "%'"
+// redrivenFilter returns a SQL filter that passes the copies that are addressed to group.
+func redrivenFilter(group string) string {
+	return "[" + driver.HeaderCopy + "] LIKE '" + redrive.LikePattern(group) + "'"
+}
 
-// passesAll reports whether a rule passes every redriven copy.
-func passesAll(rule admin.RuleProperties) bool {
+// passesAll reports whether a rule passes every message that filter passes.
+func passesAll(rule admin.RuleProperties, filter string) bool {
 	sql, _ := rule.Filter.(*admin.SQLFilter)
 	_, isTrue := rule.Filter.(*admin.TrueFilter)
-	return isTrue || sql != nil && (sql.Expression == "1=1" || sql.Expression == redrivenFilter)
+	return isTrue || sql != nil && (sql.Expression == "1=1" || sql.Expression == filter)
 }
 
 // changedProperty matches the properties in which a copy differs from its original.

@@ -36,9 +36,15 @@ func TestRedriveLeavesAMessageThatARuleMayDrop(t *testing.T) {
 		at.WantErr(t, err, nil)
 		publishAndDeadLetter(t, c, billing, "x")
 		wantRedriven(t, c, billing.DeadLetters(), 0)
-		addRule("redriven", redrivenFilter, nil) // the error's remedy
+		addRule("redriven", redrivenFilter("billing"), nil) // the error's remedy
 		wantRedriven(t, c, billing.DeadLetters(), 1)
-		at.ReceiveOne(t, at.Subscribe(t, c, billing))
+		r := at.Subscribe(t, c, billing)
+		at.Settle(t, r, broker.Ack, *at.ReceiveOne(t, r))
+
+		at.Publish(t, at.OpenPublisher(t, c, billing.Topic), broker.Message{ID: "y", Key: "k", Copy: "resubmit-1", Headers: broker.Headers{{Key: "seen", Value: "yes"}}})
+		if got := at.TryReceive(t, r, 1, time.Second); len(got) > 0 {
+			t.Error("the remedy's rule passes a copy that is not addressed to the group")
+		}
 	})
 }
 

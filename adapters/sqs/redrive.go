@@ -2,6 +2,7 @@ package sqs
 
 import (
 	"context"
+	"path"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/aws/arn"
@@ -11,16 +12,11 @@ import (
 	"github.com/onceline/onceline/internal/redrive"
 )
 
-// RedriveRoute implements redrive.Router. The copy bypasses SNS and its filters.
+// RedriveRoute implements redrive.Router. If possible, the copy bypasses SNS and its filters.
 func (c *conn) RedriveRoute(ctx context.Context, m *broker.DeadLetteredMessage, topic string) (r redrive.Route, _ error) {
 	if c.topics == nil {
 		return redrive.Route{Queue: topic}, nil
 	}
-	if source, err := c.queueRef(m.Source); err == nil {
-		_, err = c.findQueue(ctx, source)
-		return redrive.Route{Queue: m.Source}, err
-	}
-	// The dead letter had no room to record its queue, so the copy has to go through the topic.
 	name, err := c.topicRef(topic)
 	if err != nil {
 		return r, err
@@ -29,19 +25,44 @@ func (c *conn) RedriveRoute(ctx context.Context, m *broker.DeadLetteredMessage, 
 	if err != nil {
 		return r, err
 	}
-	if filtered, err := c.hasFilters(ctx, t); !filtered && err == nil {
-		return r, nil
+	throughTopic := routeThroughFilters(t)
+	source, err := c.queueRef(m.Source)
+	if err != nil { // the dead letter had no room to record its queue
+		if filtered, err := c.hasFilters(ctx, t); !filtered && err == nil {
+			return r, nil
+		}
+		return throughTopic, nil
 	}
+	if m.SourceTopic != "" { // otherwise the queue may belong to another topic, and all groups would skip the copy
+		throughTopic.Group = m.Source
+	}
+	q, err := c.findQueue(ctx, source)
+	if absent(err) && source.owner == "" && c.opts.account == "" { // GetQueueUrl may be denied (SQS-F-710)
+		if source.owner, err = c.topics.ownAccount(ctx); err == nil {
+			q, err = c.findQueue(ctx, source)
+		}
+	}
+	if err != nil {
+		return r, err
+	}
+	return redrive.Route{Queue: path.Base(path.Dir(q.URL)) + "/" + q.Name, Fallback: &throughTopic}, nil
+}
+
+// routeThroughFilters returns a route through the topic t. It refuses a copy that a filter policy may drop.
+func routeThroughFilters(t *Queue) redrive.Route {
 	return redrive.Route{Prepare: func(_ *broker.DeadLetteredMessage, out *redrive.Copy) error {
 		sent := encode(&out.Message, t.FIFO, nil).MessageAttributes
 		for _, h := range plainHeaders(out.Headers, maxAttributes) {
 			if _, ok := sent[h.Key]; !ok {
-				return broker.Errorf(broker.ErrUnroutable, nil, "the copy has no room for the attribute %s, which a filter of %s may test; redrive it to its queue, with a URL without fanout=sns", h.Key, topic)
+				return broker.Errorf(broker.ErrUnroutable, nil, "the copy has no room for the attribute %s, which a filter of %s may test; redrive it to its queue, with a URL without fanout=sns", h.Key, t.Name)
 			}
 		}
 		return nil
-	}}, nil
+	}}
 }
+
+// AddressName implements redrive.Addressee.
+func (r *receiver) AddressName() string { return r.q.Name }
 
 // hasFilters reports whether a subscription of the topic t has a filter policy.
 func (c *conn) hasFilters(ctx context.Context, t *Queue) (bool, error) {

@@ -1,6 +1,7 @@
 package sqs
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"testing"
@@ -88,4 +89,42 @@ func TestListGroupsOverlapsItsLookups(t *testing.T) {
 			t.Errorf("listed %d groups: %v", len(groups), err)
 		}
 	})
+}
+
+func TestRedriveWithoutPermissionOnTheGroupsQueue(t *testing.T) {
+	required := []string{"sns:Publish", "sqs:GetQueueAttributes", "sqs:ReceiveMessage", "sqs:ChangeMessageVisibility", "sqs:DeleteMessage"}
+	// Without the tags, the dead letter's topic is unknown, so the copy can't be addressed.
+	for optional, shippingCalls := range map[string]int{"sqs:ListQueueTags": 1, "sqs:GetQueueUrl": 2} {
+		t.Run(optional, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				s := localsqs.New()
+				t.Cleanup(func() { at.Close(t, s) })
+				c := dialTo(t, "sqs://127.0.0.1:1/?anonymous=true&region=us-east-1&fanout=sns", WithTransport(func(http.RoundTripper) http.RoundTripper { return s.Transport() }))
+				billing, shipping := broker.Entity{Topic: "orders", Group: "billing", DeadLetter: "dead"}, broker.Entity{Topic: "orders", Group: "shipping"}
+				at.Ensure(t, c, billing)
+				at.Ensure(t, c, shipping)
+				at.Publish(t, at.OpenPublisher(t, c, "orders"), at.Message("x"))
+				r := at.Subscribe(t, c, billing)
+				at.Settle(t, r, broker.DeadLetter, *at.ReceiveOne(t, r))
+				at.Close(t, r)
+				dead := s.QueueARN("dead_dead-letters")
+
+				s.Restrict(append(required, optional)...)
+				if result, err := deadletter.Redrive(t.Context(), c, broker.Entity{Subscription: dead}, "orders", deadletter.Options{}); err != nil || result.Done != 1 {
+					t.Fatalf("%+v: %v", result, err)
+				}
+				s.Restrict("*")
+				for e, want := range map[broker.Entity]int{billing: 1, shipping: shippingCalls} {
+					calls := 0
+					err := broker.Consume(at.Context(t, time.Minute), at.Subscribe(t, c, e), func(context.Context, *broker.Delivery) error {
+						calls++
+						return nil
+					}, broker.ConsumeOptions{Workers: 1})
+					if calls != want {
+						t.Errorf("%s handled %d messages, want %d: %v", e.Group, calls, want, err)
+					}
+				}
+			})
+		})
+	}
 }

@@ -32,5 +32,5 @@ func (r *receiver) takeAddress(d *broker.Delivery) {
 		group = a.AddressName()
 	}
 	topic, _, _ := strings.Cut(r.name, "/") // for a Kafka group that was opened by its native name
-	d.Handle.(*lease).forOtherGroup = redrive.Excludes(address, cmp.Or(d.Topic, topic), group)
+	d.Handle.(*lease).forOtherGroup = redrive.Excludes(address, redrive.Scope(cmp.Or(d.Topic, topic), d.Headers), group)
 }

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/onceline/onceline/internal/failed"
 )
 
 // Limits on the text that the console keeps and shows, in bytes.
@@ -159,22 +161,7 @@ func isShallow(content []byte) bool {
 	return depth <= 32
 }
 
-// reasonPattern returns the key by which a reason is grouped. It replaces each word that
-// looks like an ID by "*": one that has a digit and more than three characters, which spares
-// status codes.
+// reasonPattern returns the key by which a reason is grouped.
 func reasonPattern(reason string) string {
-	var out strings.Builder
-	for reason = reason[:min(len(reason), 2*maxReason)]; reason != ""; {
-		end := strings.IndexFunc(reason, func(r rune) bool { return r != '-' && r != '_' && !unicode.IsLetter(r) && !unicode.IsDigit(r) })
-		if end < 0 {
-			end = len(reason)
-		}
-		word := reason[:max(end, 1)]
-		reason = reason[len(word):]
-		if len(word) > 3 && strings.ContainsAny(word, "0123456789") {
-			word = "*"
-		}
-		out.WriteString(word)
-	}
-	return out.String()
+	return failed.ReasonPattern(reason[:min(len(reason), 2*maxReason)])
 }

@@ -78,13 +78,14 @@ func describe(err error) (reason, text string) {
 		reason, _, _ = strings.Cut(text, "\n") // the stack follows
 	}
 	// In a Filter, an empty reason would select every dead letter.
-	return cmp.Or(cleanText(reasonPattern(reason), maxReason), "(no reason)"), text
+	return cmp.Or(cleanText(ReasonPattern(reason), maxReason), "(no reason)"), text
 }
 
 var word = regexp.MustCompile(`[-_\pL\pN]{4,}`)
 
-// reasonPattern replaces the words that look like IDs by "*".
-func reasonPattern(reason string) string {
+// ReasonPattern replaces the words that look like IDs by "*": those that have a digit and more than
+// three characters, which spares status codes.
+func ReasonPattern(reason string) string {
 	return word.ReplaceAllStringFunc(reason, func(w string) string {
 		if strings.ContainsAny(w, "0123456789") {
 			return "*"

@@ -9,10 +9,10 @@ import (
 	"github.com/onceline/onceline/broker"
 )
 
-// An address is a suffix of broker.Message.Copy, in the form "-for-TOPIC-GROUP" with the hashes of
-// both names. It is stored in brokers, so it must not change.
+// An address is a suffix of broker.Message.Copy, in the form "-for-SCOPE-GROUP" with the hashes of
+// the [Scope] and the group's name. It is stored in brokers, so it must not change.
 //
-// A wrong address makes every group skip the message. So an address applies only in its own topic,
+// A wrong address makes every group skip the message. So an address applies only in its own scope,
 // and package driver removes it before an application could forward it.
 const (
 	// CopyPrefix begins the Copy of a redriven message.
@@ -35,8 +35,15 @@ func FailureSuffix(m *broker.DeadLetteredMessage) string {
 	return "-" + hash(m.Source+" "+m.FailedAt.UTC().Format(time.RFC3339Nano))
 }
 
-// Address returns the suffix that addresses a copy in topic to group.
-func Address(topic, group string) string { return addressMark + hash(topic) + "-" + hash(group) }
+// Scope returns the topic of a message, followed by the bridges that it has passed. A bridge up to
+// v0.3.0 forwards the address, possibly to a topic of the same name, but it extends that path.
+func Scope(topic string, hs broker.Headers) string { return topic + hs.Get(PathHeader) }
+
+// Address returns the suffix that addresses a copy in scope to group.
+func Address(scope, group string) string { return addressMark + hash(scope) + "-" + hash(group) }
+
+// LikePattern returns a SQL LIKE pattern for each Copy that is addressed to group.
+func LikePattern(group string) string { return CopyPrefix + "%-" + hash(group) }
 
 // CutAddress splits a Copy before its address, which is empty if there is none.
 func CutAddress(copied string) (plain, address string) {
@@ -47,9 +54,9 @@ func CutAddress(copied string) (plain, address string) {
 	return copied[:at], copied[at:]
 }
 
-// Excludes reports whether address names another group of topic.
-func Excludes(address, topic, group string) bool {
-	return strings.HasPrefix(address, addressMark+hash(topic)) && address != Address(topic, group)
+// Excludes reports whether address names another group in scope.
+func Excludes(address, scope, group string) bool {
+	return strings.HasPrefix(address, addressMark+hash(scope)) && address != Address(scope, group)
 }
 
 func hash(name string) string {

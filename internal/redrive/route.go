@@ -12,6 +12,9 @@ import (
 // MovedHeader marks a dead-lettered message that a bridge has moved.
 const MovedHeader = "bridge-dead-letter"
 
+// PathHeader is bridge.PathHeader.
+const PathHeader = "bridge-path"
+
 // Router is implemented by an adapter's connection. broker.Conn.As provides it.
 type Router interface {
 	// RedriveRoute returns the route to the group in which m failed. m.SourceTopic is topic or
@@ -31,12 +34,16 @@ type Route struct {
 	Group string
 	// Prepare, if not nil, adjusts the copy of m. After an error, m stays a dead letter.
 	Prepare func(m *broker.DeadLetteredMessage, c *Copy) error
+	// Fallback, if not nil, is the route through the topic, for credentials that may not send to Queue.
+	Fallback *Route
 }
 
 // Copy is a redriven message, with the name of its topic or queue.
 type Copy struct {
 	broker.Message
 	To string
+	// Topic is the topic that receivers report, if that is not To.
+	Topic string
 }
 
 type directKey struct{}

@@ -288,7 +288,10 @@ func removedMessagesStayRemoved(s *repair) {
 
 	ctx, interrupt := context.WithCancel(s.ctx())
 	defer interrupt()
-	r, _ := deadletter.Redrive(ctx, interruptingConn{s.conn, interrupt}, s.dead, s.orders.Topic, deadletter.Options{})
+	r, err := deadletter.Redrive(ctx, interruptingConn{s.conn, interrupt}, s.dead, s.orders.Topic, deadletter.Options{})
+	if strings.Contains(fmt.Sprint(err), "close publish") {
+		s.Errorf("the interrupted redrive abandoned a publisher: %v", err)
+	}
 	s.want("messages that the interrupted redrive left unconfirmed", r.Refused, int64(0))
 	s.redrive(deadletter.Options{}, 2-r.Done, 0)
 	s.wantHandled(s.orders, false, "a", "d")

@@ -15,7 +15,7 @@ import (
 // publisher, as "EXCHANGE/KEY". It isn't sent.
 const headerRedriveOrigin = broker.NativePrefix + "rabbitmq-redrive-origin"
 
-// RedriveRoute implements redrive.Router. The copy goes to its queue through the default exchange.
+// RedriveRoute implements redrive.Router. If allowed, the copy goes to its queue through the default exchange.
 func (c *conn) RedriveRoute(ctx context.Context, m *broker.DeadLetteredMessage, topic string) (r redrive.Route, _ error) {
 	if !validQueue(m.Source) {
 		return r, nil
@@ -25,6 +25,18 @@ func (c *conn) RedriveRoute(ctx context.Context, m *broker.DeadLetteredMessage, 
 		return r, wrapError(ctx, err, "look up %s", to.entity())
 	}
 	exchange, _, _ := strings.Cut(topic, "/")
+	if isDenied(c.checkMayCopy(ctx, m.Source)) {
+		c.ReportWarning(broker.Errorf(broker.ErrUnauthorized, nil, "redrive to %s: without the write permission on amq.default, the copies go through %s, so the queue must still be bound to it", m.Source, topic))
+		if m.SourceTopic == "" { // the queue may belong to another topic, and all groups would skip an addressed copy
+			return r, nil
+		}
+		return redrive.Route{Group: m.Source, Prepare: func(m *broker.DeadLetteredMessage, out *redrive.Copy) error {
+			if m.SourceRoute != "" {
+				out.To, out.Topic = exchange+"/"+m.SourceRoute, topic
+			}
+			return nil
+		}}, nil
+	}
 	return redrive.Route{Queue: to.String(), Prepare: func(m *broker.DeadLetteredMessage, out *redrive.Copy) error {
 		out.Headers = append(out.Headers, broker.Header{Key: headerRedriveOrigin, Value: exchange + "/" + m.SourceRoute})
 		return nil

@@ -165,7 +165,7 @@ func (p *deadLetterScan) options(verb string) deadletter.Options {
 	return deadletter.Options{Filter: p.Filter, Limit: p.Limit, DryRun: p.DryRun, AnySource: p.AnySource, AllGroups: p.AllGroups,
 		Report: func(m *broker.DeadLetteredMessage, stays error) {
 			p.count(m)
-			p.unroutable = p.unroutable || errors.Is(stays, broker.ErrUnroutable) || errors.Is(stays, broker.ErrUnauthorized)
+			p.unroutable = p.unroutable || errors.Is(stays, broker.ErrUnroutable)
 			if id := shortLine(cmp.Or(m.ID, "(no ID)")); stays == nil && p.DryRun {
 				p.stdout.Printf("would %s %s: %s", verb, id, shortLine(m.Reason))
 			} else if stays != nil && shown < leftShown {
@@ -200,7 +200,7 @@ func (p *deadLetterScan) explainRedrive(r deadletter.Result) {
 		p.stderr.Printf("onceline: run 'onceline dead-letters redrive' with each other topic as --topic, or with --source-topic NAME --any-source to move that topic's messages to %s", p.Topic)
 	}
 	if p.unroutable && !p.AllGroups {
-		p.stderr.Printf("onceline: if the group was renamed, or you may not send to its queue, 'onceline dead-letters redrive --all-groups' publishes to every group of %s", p.Topic)
+		p.stderr.Printf("onceline: if the group was renamed, 'onceline dead-letters redrive --all-groups' publishes to every group of %s", p.Topic)
 	}
 }
 
