@@ -71,6 +71,7 @@ type Chaos struct {
 	supervisor atomic.Pointer[supervisor] // set during Test
 	contacted  atomic.Bool                // a client has sent a request
 	subscribed atomic.Bool                // a consumer has requested messages since the service started
+	publishes  atomic.Int64               // the publish requests since the publish command started
 }
 
 // Start starts the chaos on the emulators. An emulator's schedules start again from the
@@ -246,10 +247,11 @@ const maxCopies = 2
 
 func (t *trigger) Fire() bool {
 	if hooks := t.tally.hooks.Load(); t.rule.kind == LostPublishResponse && hooks.Testing.Load() {
+		t.chaos.publishes.Add(1)
 		// The first publish may be the only one, so it loses its response. If the broker refuses
 		// publishes, every second response is sent, so that the publisher learns the reason.
 		copies := t.tally.copies()
-		if t.forced = copies == 0 && !t.forced; t.forced {
+		if t.forced = copies == 0 && !t.forced && !t.chaos.supervisor.Load().republishing.Load(); t.forced {
 			t.record(LostPublishResponse, "the first publish is applied, but the publisher gets no response")
 			return true
 		}

@@ -22,12 +22,17 @@ func (a activity) idleTime() time.Duration {
 // awaitDrained waits until the service has consumed all messages, and is idle.
 func (s *supervisor) awaitDrained(ctx context.Context) error {
 	var idle time.Duration
+	var starved time.Duration // the idle time since the last delivery, even if messages are pending
 	deliveries, lastDelivery := 0, time.Now()
 	return s.test.await(ctx, func() (string, error) {
 		left, a := s.chaos.backlog(ctx), s.activity()
+		starved += a.idleTime()
 		// Acks don't end the idle time, because some clients keep repeating their last commit.
 		if idle += a.idleTime(); a.deliveries != deliveries {
-			idle, deliveries, lastDelivery = 0, a.deliveries, time.Now()
+			idle, starved, deliveries, lastDelivery = 0, 0, a.deliveries, time.Now()
+		}
+		if starved >= defaultSettle && !a.restarting && s.leasesKept.Swap(false) {
+			s.releaseMessages() // no newer message is left, and the leases may be long
 		}
 		switch {
 		case left.pending != "":

@@ -19,6 +19,17 @@ var amqpRoles = map[string]func(*amqp.Channel) error{
 	"fan-out": func(ch *amqp.Channel) error { // without confirms
 		return errors.Join(ch.Publish("amq.fanout", "", false, false, amqp.Publishing{Body: []byte("order")}), ch.Close())
 	},
+	"no-retry": func(ch *amqp.Channel) error {
+		_, err := ch.QueueDeclare("billing", true, false, false, false, nil)
+		confirms := ch.NotifyPublish(make(chan amqp.Confirmation, 1))
+		err = errors.Join(err, ch.Confirm(false))
+		for n := 1; n < minGap && err == nil; n++ {
+			if err = ch.Publish("", "billing", false, false, amqp.Publishing{}); err == nil && !(<-confirms).Ack {
+				err = errors.New("the publish was not confirmed")
+			}
+		}
+		return err
+	},
 	"framework": consumeWithRetryQueue,
 	"auto-ack": func(ch *amqp.Channel) error {
 		orders, err := consumeOwnQueue(ch, true)
@@ -88,5 +99,19 @@ func TestServiceWithoutAcksCannotPass(t *testing.T) {
 	_, err := runTest(t, localstack.RabbitMQName, Test{Publish: `CHAOS_ROLE=fan-out "$SELF"`, Service: `CHAOS_ROLE=auto-ack "$SELF"`, Check: "true"})
 	if err == nil || errors.Is(err, ErrCheckFailed) || !strings.Contains(err.Error(), "sent no ack") {
 		t.Errorf("the result is %v", err)
+	}
+}
+
+func TestSmallPublisherWithoutRetriesStoresOneCopy(t *testing.T) {
+	t.Parallel()
+	e, sup := startTesting(t, localstack.RabbitMQName)
+	sup.test.Publish = `CHAOS_ROLE=no-retry "$SELF"`
+	sup.test.Env = []string{"SELF=" + os.Args[0], "CHAOS_ADDRESS=" + e.Address()}
+	sup.chaos.paused.Store(false)
+	if err := sup.publish(t.Context(), func() {}); err != nil {
+		t.Fatal(err)
+	}
+	if got := strings.Join(sup.chaos.backlog(t.Context()).unread, ", "); got != "rabbitmq billing (5 messages)" {
+		t.Errorf("four publishes left %s", got)
 	}
 }

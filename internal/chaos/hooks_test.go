@@ -2,17 +2,19 @@ package chaos
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/onceline/onceline/localstack"
 )
 
 // startTesting starts a broker in the state that it has while the publish command runs.
-func startTesting(t *testing.T, name string) localstack.Emulator {
+func startTesting(t *testing.T, name string) (localstack.Emulator, *supervisor) {
 	stack, err := localstack.Start(t.Context(), name)
 	if err != nil {
 		t.Fatal(err)
@@ -24,16 +26,22 @@ func startTesting(t *testing.T, name string) localstack.Emulator {
 	}
 	c.paused.Store(true) // no scheduled events
 	sup := newSupervisor(c, Test{Output: t.Output()})
+	c.supervisor.Store(sup)
 	c.setTesting(true)
 	sup.setPublishing(true)
-	return stack.Emulator(name)
+	return stack.Emulator(name), sup
 }
 
 func TestNewKafkaGroupReceivesABatchWithOneCopy(t *testing.T) {
 	t.Parallel()
+	t.Run("acks=all", func(t *testing.T) { testKafkaBatch(t, kgo.AllISRAcks()) })
+	t.Run("acks=0", func(t *testing.T) { testKafkaBatch(t, kgo.NoAck()) })
+}
+
+func testKafkaBatch(t *testing.T, acks kgo.Acks) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	e := startTesting(t, localstack.KafkaName)
+	e, _ := startTesting(t, localstack.KafkaName)
 	connect := func(options ...kgo.Opt) *kgo.Client {
 		cl, err := kgo.NewClient(append(options, kgo.SeedBrokers(e.Address()), kgo.MetadataMinAge(10*time.Millisecond))...)
 		if err != nil {
@@ -42,7 +50,7 @@ func TestNewKafkaGroupReceivesABatchWithOneCopy(t *testing.T) {
 		t.Cleanup(cl.Close)
 		return cl
 	}
-	producer := connect(kgo.DisableIdempotentWrite(), kgo.AllowAutoTopicCreation(), kgo.DefaultProduceTopic("orders"), kgo.ManualFlushing())
+	producer := connect(kgo.RequiredAcks(acks), kgo.DisableIdempotentWrite(), kgo.AllowAutoTopicCreation(), kgo.DefaultProduceTopic("orders"), kgo.ManualFlushing())
 	for _, value := range []string{"a", "b", "c"} {
 		producer.Produce(ctx, kgo.KeyStringRecord("key", value), nil)
 	}
@@ -51,11 +59,28 @@ func TestNewKafkaGroupReceivesABatchWithOneCopy(t *testing.T) {
 	}
 	consumer := connect(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
 	var got []string
-	for len(got) < 4 && ctx.Err() == nil {
+	for !slices.Contains(got, "c") && ctx.Err() == nil {
 		consumer.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got = append(got, string(r.Value)) })
 	}
 	if want := []string{"a", "a", "b", "c"}; !slices.Equal(got, want) {
 		t.Errorf("received %v, want %v", got, want)
+	}
+}
+
+func TestCoreNATSPublishGetsACopy(t *testing.T) {
+	t.Parallel()
+	e, sup := startTesting(t, localstack.NATSName)
+	conn, err := nats.Connect(e.Address(), nats.Timeout(time.Minute))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	sub, err := conn.SubscribeSync("orders")
+	if err = errors.Join(err, conn.Publish("orders", nil), conn.Publish("orders", nil), conn.FlushTimeout(time.Minute)); err != nil {
+		t.Fatal(err)
+	}
+	if n, _, err := sub.Pending(); n != 3 || !sup.chaos.lostPublishResponse() {
+		t.Errorf("two publishes gave %d messages (%v); the report is %+v", n, err, sup.chaos.Report())
 	}
 }
 
@@ -82,5 +107,28 @@ func TestSlowServiceKeepsTheOpeningKills(t *testing.T) {
 	planned := len(sup.plan)
 	if sup.shortenPlan(); len(sup.plan) == planned || !slices.Equal(sup.plan[:len(openingKills)], openingKills) {
 		t.Errorf("the plan is %v", sup.plan)
+	}
+}
+
+// The guide recommends calls of 100 ms.
+func TestOpeningKillsHitEachOfTheFirstFourCalls(t *testing.T) {
+	const call = 100 * time.Millisecond
+	for start := time.Duration(0); start <= 3*call; start += call / 10 {
+		if !slices.ContainsFunc(openingKills, func(k kill) bool { return k.blocked > start && k.blocked < start+call }) {
+			t.Errorf("no kill hits a call that starts after %v", start)
+		}
+	}
+}
+
+func TestNoRebalanceBeforeAnyOpeningKill(t *testing.T) {
+	sup := newSupervisor(new(Chaos), Test{})
+	for n, k := range openingKills {
+		if !sup.suspends(Rebalance) {
+			t.Errorf("a rebalance can cancel the effect of kill %d", n)
+		}
+		sup.plan, sup.done = sup.plan[1:], append(sup.done, k.kind)
+	}
+	if sup.suspends(Rebalance) {
+		t.Error("rebalances are still suspended after the opening")
 	}
 }

@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -23,6 +24,8 @@ type kill struct {
 	delay float64
 	// required is set if there is no verdict without the kill.
 	required bool
+	// keepLeases lets newer messages overtake those of the killed process. See profile.keepsOrder.
+	keepLeases bool
 }
 
 // minPause is the shortest pause in a handler at which a kill is aimed.
@@ -32,11 +35,14 @@ const minPause = 15 * time.Millisecond
 var openingKills = []kill{
 	// Before the first ack, the messages are certainly new to the service. A service that works
 	// concurrently or commits periodically may have no work left afterwards. The handler's
-	// duration is unknown, so the kills come later and later, until an ack arrives first.
+	// duration is unknown, so the kills come later and later, until an ack arrives first. Each step is
+	// shorter than the 100 ms that the guide recommends for a call.
 	{kind: KillInHandler, blocked: minPause},
 	{kind: KillInHandler, blocked: 35 * time.Millisecond},
 	{kind: KillInHandler, blocked: 80 * time.Millisecond},
-	{kind: KillInHandler, blocked: 250 * time.Millisecond},
+	{kind: KillInHandler, blocked: 160 * time.Millisecond},
+	{kind: KillInHandler, blocked: 240 * time.Millisecond},
+	{kind: KillInHandler, blocked: 320 * time.Millisecond},
 	// One ack may cover all messages, so it is first lost and then applied.
 	{kind: KillBeforeAck, acks: 1, required: true},
 	{kind: KillAfterAck, acks: 1, required: true},
@@ -49,7 +55,7 @@ func laterKills(seed uint64) []kill {
 	random := rand.New(rand.NewPCG(seed, 0))
 	acks := func() int { return 3 + random.IntN(3) }
 	return []kill{
-		{kind: KillInHandler, acks: acks(), delay: 0.3 + 0.3*random.Float64()},
+		{kind: KillInHandler, acks: acks(), delay: 0.3 + 0.3*random.Float64(), keepLeases: true},
 		{kind: KillAfterAck, acks: acks()},
 		{kind: KillAfterAck, acks: 1},
 		{kind: KillInHandler, acks: acks(), delay: 0.6 + 0.3*random.Float64()},
@@ -64,14 +70,15 @@ var killDetails = map[Kind]string{
 }
 
 // suspends reports whether events of a kind must wait, because they could cancel the effect of
-// a kill. A duplicate, for example, restores a message that the service has lost.
+// a kill. A duplicate, for example, restores a message that the service has lost. The events wait
+// while the next kill comes at a process's first ack, or before it.
 func (s *supervisor) suspends(kind Kind) bool {
 	if kind == Throttle || kind == LostPublishResponse || kind == Reorder {
-		return false
+		return s.republishing.Load()
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.current.killedBy != "" || len(s.plan) > 0 && !slices.Contains(s.done, KillAfterAck)
+	return s.current.killedBy != "" || len(s.plan) > 0 && s.plan[0].acks <= 1
 }
 
 // noteDelivery starts the kill or the stall that counts from a process's first delivery.
@@ -111,7 +118,7 @@ func (s *supervisor) killBeforeFirstAckLocked(p *process, from *injector, next k
 			s.paused = true
 		}
 	}
-	if !s.paused && !s.limited && len(s.done) < maxExtra {
+	if !s.paused && s.deliveryLimit == 0 && len(s.done) < maxExtra {
 		time.AfterFunc(time.Duration(len(s.done)+1)*extraStep, func() { fire(true) })
 	}
 	go func() {
@@ -189,23 +196,27 @@ func (s *supervisor) killLocked(p *process, from *injector) bool {
 	if p.killedBy = s.plan[0].kind; p.killedBy == KillAfterAck {
 		from.tally.hooks.Load().Acked.Store(true)
 	}
+	p.keepLeases = s.plan[0].keepLeases && from.profile.keepsOrder
 	s.plan, s.done = s.plan[1:], append(s.done, p.killedBy)
 	from.record(p.killedBy, killDetails[p.killedBy])
 	return true
 }
 
 // limitKills drops the optional kills when another would come too close to a delivery limit.
+// If deliveryLimit is 0, the last known limit applies.
 func (s *supervisor) limitKills(deliveryLimit int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.limited = true
+	if s.deliveryLimit = cmp.Or(deliveryLimit, s.deliveryLimit); s.deliveryLimit == 0 {
+		return
+	}
 	spare := 2 // one delivery for another fault, and one that succeeds
 	aiming := !s.paused && len(s.plan) > 0 && s.plan[0].acks == 0
 	if aiming {
 		spare = 1
 	}
 	optional := func(k kill) bool { return !k.required }
-	if len(s.done)+len(slices.DeleteFunc(slices.Clone(s.plan), optional)) >= max(deliveryLimit-spare, 3) {
+	if len(s.done)+len(slices.DeleteFunc(slices.Clone(s.plan), optional)) >= max(s.deliveryLimit-spare, 3) {
 		s.skipKillsLocked("to stay within the delivery limit", optional)
 		s.unaimed = s.unaimed || aiming
 	}

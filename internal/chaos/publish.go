@@ -47,8 +47,9 @@ func (s *supervisor) feedService(ctx context.Context, startService func()) error
 	return errors.Join(failed, err)
 }
 
-// publish runs the publish command. If the command's requests store nothing for a while, it may
-// be waiting for an entity of the service, so publish calls startService.
+// publish runs the publish command. A command with fewer than minGap publish requests meets no
+// scheduled fault, so it need not retry. If it fails at its lost response, a second run without
+// faults stands for the retry.
 func (s *supervisor) publish(ctx context.Context, startService func()) error {
 	if s.test.Publish == "" {
 		return nil
@@ -59,6 +60,24 @@ func (s *supervisor) publish(ctx context.Context, startService func()) error {
 	}
 	s.setPublishing(true)
 	defer s.setPublishing(false)
+	c.publishes.Store(0)
+	err := s.runPublishCommand(ctx, startService)
+	if err == nil || ctx.Err() != nil || !c.lostPublishResponse() {
+		return err
+	}
+	if c.publishes.Load() >= minGap {
+		return fmt.Errorf("%w (it must retry after a closed connection and after throttling)", err)
+	}
+	fmt.Fprintln(s.test.Output, "warning: the publish command failed after a lost response, so it runs again without faults")
+	s.republishing.Store(true)
+	defer s.republishing.Store(false)
+	return s.runPublishCommand(ctx, startService)
+}
+
+// runPublishCommand runs the publish command once. If the command's requests store nothing for a
+// while, it may be waiting for an entity of the service, so startService is called.
+func (s *supervisor) runPublishCommand(ctx context.Context, startService func()) error {
+	c := s.chaos
 	process, err := startCommand(s.test.Publish, s.test.Env, s.test.Output)
 	if err != nil {
 		return fmt.Errorf("the publish command: %w", err)
@@ -77,12 +96,10 @@ func (s *supervisor) publish(ctx context.Context, startService func()) error {
 		}
 		return "the publish command is still running", nil
 	})
-	if err = process.wait(ctx); err == nil {
-		return nil
-	} else if c.lostPublishResponse() {
-		err = fmt.Errorf("%w (it must retry after a closed connection and after throttling)", err)
+	if err = process.wait(ctx); err != nil {
+		return fmt.Errorf("the publish command: %w", err)
 	}
-	return fmt.Errorf("the publish command: %w", err)
+	return nil
 }
 
 func (s *supervisor) setPublishing(on bool) {

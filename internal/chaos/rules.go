@@ -84,6 +84,8 @@ type profile struct {
 	candidates []rule
 	// connectionPerRequest is set if closing a connection fails only one request.
 	connectionPerRequest bool
+	// keepsOrder is set if only the lease of a message lets newer messages overtake it.
+	keepsOrder bool
 	// ackAPIs names the operations that ack, without those that only extend a lease. The
 	// name "" stands for all operations of the class Settle.
 	ackAPIs []string
@@ -117,11 +119,11 @@ var profiles = map[string]profile{
 		candidates: []rule{throttle, lostPublishResponse, lostDelivery, lostAckResponse}},
 	localstack.PubSubName: {boundary: pubsubBoundary, ackAPIs: []string{"Acknowledge"},
 		candidates: []rule{throttle, lostPublishResponse, lostDelivery, lostAckResponse}},
-	localstack.ServiceBusName: {boundary: fixedBoundary(servicebus.BoundaryQueue), ackAPIs: []string{"disposition", "com.microsoft:update-disposition"},
+	localstack.ServiceBusName: {boundary: fixedBoundary(servicebus.BoundaryQueue), keepsOrder: true, ackAPIs: []string{"disposition", "com.microsoft:update-disposition"},
 		candidates: []rule{throttle, lostPublishResponse, lostAckResponse}},
 	localstack.RabbitMQName: {boundary: fixedBoundary(rabbitmq.BoundaryQuorum), ackAPIs: []string{"basic.ack", "tx.commit", "StoreOffset"},
 		candidates: []rule{throttle, lostPublishResponse, lostAckResponse, lostAckWithConnection}},
-	localstack.NATSName: {boundary: fixedBoundary(nats.Boundary), ackAPIs: []string{""},
+	localstack.NATSName: {boundary: fixedBoundary(nats.Boundary), keepsOrder: true, ackAPIs: []string{""},
 		candidates: []rule{throttle, lostPublishResponse, lostAckResponse}},
 	localstack.KafkaName: {boundary: fixedBoundary(kafka.GroupBoundary), ackAPIs: []string{""},
 		candidates: []rule{throttle, lostPublishResponse, lostDelivery.forOperation("Fetch"), lostAckResponse.forOperation("OffsetCommit")}},

@@ -29,16 +29,18 @@ var errSurvived = errors.New("a process of the service survived a kill and is st
 
 // supervisor runs the service, kills it according to a plan, and restarts it.
 type supervisor struct {
-	chaos      *Chaos
-	test       Test
-	publishing atomic.Bool // the publish command is running
+	chaos        *Chaos
+	test         Test
+	publishing   atomic.Bool // the publish command is running
+	republishing atomic.Bool // it is running again in place of a retry, and gets no faults
+	leasesKept   atomic.Bool // the leases of a killed process have not been ended
 
-	mu         sync.Mutex
-	current    *process
-	plan       []kill // the kills that remain
-	limited    bool   // each kill counts towards a delivery limit
-	deliveries int
-	lastAck    time.Time
+	mu            sync.Mutex
+	current       *process
+	plan          []kill // the kills that remain
+	deliveryLimit int    // the limit towards which each kill counts, or 0
+	deliveries    int
+	lastAck       time.Time
 	killRecord
 }
 
@@ -49,9 +51,10 @@ type process struct {
 	acked     context.CancelFunc
 	restarted bool // the previous process was killed
 
-	killedBy Kind
-	lastAck  time.Time       // before the first ack, the time of the first delivery
-	gaps     []time.Duration // the time that each ack took
+	killedBy   Kind
+	keepLeases bool
+	lastAck    time.Time       // before the first ack, the time of the first delivery
+	gaps       []time.Duration // the time that each ack took
 }
 
 func (p *process) received() bool { return !p.lastAck.IsZero() }
@@ -113,7 +116,7 @@ func (s *supervisor) run(ctx context.Context) error {
 		}
 		p.acked()
 		s.mu.Lock()
-		killed, received := p.killedBy != "", p.received()
+		killed, received, keepLeases := p.killedBy != "", p.received(), p.keepLeases
 		s.mu.Unlock()
 		if killed && p.escaped {
 			return errSurvived
@@ -135,7 +138,15 @@ func (s *supervisor) run(ctx context.Context) error {
 		if !killed {
 			continue
 		}
-		s.releaseMessages()
+		if s.leasesKept.Store(keepLeases); keepLeases {
+			s.limitKills(0)
+		} else {
+			s.releaseMessages()
+		}
+		for _, t := range s.chaos.brokers {
+			t.hooks.Load().Killed.Store(false)
+			t.hooks.Load().Restarted.Store(true)
+		}
 		if deadline, _ := ctx.Deadline(); time.Until(deadline) < s.test.Timeout*3/5 {
 			s.shortenPlan()
 		}
@@ -155,8 +166,6 @@ func (s *supervisor) releaseMessages() {
 				s.limitKills(limit)
 			}
 		}
-		hooks.Killed.Store(false)
-		hooks.Restarted.Store(true)
 	}
 }
 

@@ -21,7 +21,8 @@ type Hooks struct {
 	Testing atomic.Bool
 	// Publishing is set while the publish command runs. A publish whose response is lost then
 	// stores only its first message. If the retry duplicated a whole batch, the copies would hide
-	// every message that the service loses.
+	// every message that the service loses. If the publisher expects no response, the emulator
+	// stores the copy itself.
 	Publishing atomic.Bool
 	// Killed is set from a kill until the restart.
 	Killed atomic.Bool

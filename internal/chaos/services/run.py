@@ -31,6 +31,8 @@ def read_cases(folder: Path, seeds: list[str]) -> list[Case]:
     for line in (folder / "cases.txt").read_text().splitlines():
         if line.strip() and not line.startswith("#"):
             expected, brokers, command = line.split(maxsplit=2)
+            if expected not in ("pass", "fail", "miss"):
+                sys.exit(f"cases.txt: unknown verdict {expected}")
             names = BROKERS if brokers == "all" else brokers.split(",")
             cases += [Case(expected, command, broker, seed) for broker in names for seed in seeds]
     return cases
@@ -55,9 +57,12 @@ def run(onceline: Path, folder: Path, case: Case, verbose: bool) -> str:
     with tempfile.TemporaryDirectory() as work:
         result = subprocess.run(command, cwd=work, env=environment(folder), capture_output=True, text=True)
     verdict = VERDICTS.get(result.returncode, "no result")
-    log = result.stderr if verbose or verdict != case.expected else ""
-    mark = "ok   " if verdict == case.expected else "WRONG"
-    print(f"{log}{mark} {case}: {verdict} after {time.monotonic() - began:.0f} s", flush=True)
+    if case.expected == "miss":
+        mark = "ok" if verdict == "fail" else "MISS"
+    else:
+        mark = "ok" if verdict == case.expected else "WRONG"
+    log = result.stderr if verbose or mark == "WRONG" else ""
+    print(f"{log}{mark:5} {case}: {verdict} after {time.monotonic() - began:.0f} s", flush=True)
     return verdict
 
 
@@ -75,11 +80,11 @@ def main() -> None:
         sys.exit("no case matches")
     with ThreadPoolExecutor(args.jobs) as pool:
         verdicts = list(pool.map(lambda case: run(args.onceline.resolve(), args.set, case, args.verbose), cases))
-    correct, wrong = (
+    correct, wrong, misses = (
         Counter(verdict for case, verdict in zip(cases, verdicts, strict=True) if case.expected == expected)
-        for expected in ("pass", "fail")
+        for expected in ("pass", "fail", "miss")
     )
-    print(f"correct services: {dict(correct)}; wrong services: {dict(wrong)}")
+    print(f"correct services: {dict(correct)}; wrong services: {dict(wrong)}; known misses: {dict(misses)}")
     if correct["pass"] < correct.total() or wrong["fail"] < 0.95 * wrong.total():
         sys.exit("every correct service must pass, and 95 % of the wrong ones must fail")
 

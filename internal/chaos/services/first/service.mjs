@@ -39,6 +39,10 @@ const variants = {
     await callAPI();
     commit(`charge:${order}`);
   },
+  async "late-marker-first"(order) {
+    await callAPI();
+    await variants["marker-first"](order, order);
+  },
   async "check-then-act"(order) {
     if (count(`marker:${order}`)) return;
     await callAPI();

@@ -134,4 +134,6 @@ async function check() {
   }
 }
 
-await (role === "check" ? check() : { pubsub, nats, kafka }[broker]?.());
+/** @type {Record<string, () => Promise<void>>} */
+const brokers = { pubsub, nats, kafka };
+await (role === "check" ? check() : brokers[broker]());

@@ -118,6 +118,7 @@ def rabbitmq() -> None:
     channel = pika.BlockingConnection(parameters).channel()
     channel.basic_qos(prefetch_count=5)
     for method, _, body in channel.consume("payouts"):
+        assert method and method.delivery_tag and body
         handle(body.decode(), partial(channel.basic_ack, method.delivery_tag), method.redelivered)
 
 

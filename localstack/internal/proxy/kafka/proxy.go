@@ -2,6 +2,7 @@
 package kafka
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"net"
@@ -12,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/onceline/onceline/internal/chaoshook"
 	"github.com/onceline/onceline/localstack/fault"
 	"github.com/onceline/onceline/localstack/internal/proxy"
 )
@@ -68,6 +70,7 @@ type kafkaLink struct {
 	held    *fault.Injection // the fault that delays the next request; used only by the request goroutine
 	partial *partialProduce  // replaces the next request; used only by the request goroutine
 	trimmed []byte           // replaces the next request, and all later ones are dropped; used only by the request goroutine
+	copied  []byte           // replaces the next request, and has its first record twice; used only by the request goroutine
 	session map[string]map[[16]byte]struct{}
 
 	hasFetchSession bool // the client has opened one on this link; used only by the request goroutine
@@ -151,6 +154,11 @@ func (k *kafkaLink) handleRequest(b []byte) (int, proxy.Action) {
 		k.trimmed = k.trimmed[:0]
 		return size, proxy.Drop
 	}
+	if k.copied != nil {
+		k.toServer.Write(k.copied)
+		k.copied = nil
+		return size, proxy.Drop
+	}
 	if k.partial != nil {
 		return size, k.sendPartial(&r)
 	}
@@ -178,6 +186,12 @@ func (k *kafkaLink) handleRequest(b []byte) (int, proxy.Action) {
 		}
 		switch i.Fault().Kind {
 		case fault.LoseResponse:
+			if !r.expectsResponse() { // the test's publisher won't retry, so store the copy for it
+				i.Answered(true)
+				retry := bytes.Clone(frame)
+				k.copied = append(k.trimProduce(i, &r, frame), retry...)
+				return size, proxy.FlushFirst
+			}
 			open.lost = i
 			k.addOpenRequest(open)
 			if k.trimmed = k.trimProduce(i, &r, frame); k.trimmed != nil {
@@ -243,7 +257,7 @@ func (k *kafkaLink) faultMatches(i *fault.Injection, r *kafkaRequest, group stri
 	}
 	if f.Kind == fault.LoseResponse {
 		// For a fetch, the fault applies only once the response turns out to contain records.
-		if ops == fault.Receive.Ops() || f.Op == fault.Receive || !r.expectsResponse() {
+		if ops == fault.Receive.Ops() || f.Op == fault.Receive || !r.expectsResponse() && !chaoshook.Of(k.Faults).Publishing.Load() {
 			return false
 		}
 	}

@@ -36,6 +36,7 @@ type natsLink struct {
 
 	lostAcks map[string]int // ack subject → repeats still to drop; used only by the request goroutine
 	closing  bool           // drop further publishes (chaoshook.Hooks.Publishing); used only by the request goroutine
+	copying  bool           // forward the current frame twice; used only by the request goroutine
 
 	maxPayload atomic.Int64 // from the server's INFO; 0 until that has arrived
 
@@ -148,12 +149,20 @@ func (n *natsLink) requestAction(f *natsFrame, raw []byte) proxy.Action {
 	default:
 		return proxy.Forward
 	}
+	if n.copying {
+		n.copying = false
+		n.toServer.Write(raw)
+		return proxy.Forward
+	}
 	if n.trace.On() {
 		n.trace.Line(fmt.Sprintf("PUB %s, %d bytes", f.subject, len(f.payload)))
 	}
 	armed := n.faults.Armed()
 	if armed == nil {
 		return proxy.Forward
+	}
+	if n.copying = n.needsCopy(f, armed); n.copying {
+		return proxy.FlushFirst
 	}
 	op := natsOp(f)
 	if op == fault.Settle.Ops() && n.losesAck(f) {
@@ -180,6 +189,20 @@ func (n *natsLink) requestAction(f *natsFrame, raw []byte) proxy.Action {
 		}
 	}
 	return proxy.Forward
+}
+
+// needsCopy reports whether a core publish is forwarded twice, for chaoshook.Hooks.Publishing.
+func (n *natsLink) needsCopy(f *natsFrame, armed []*fault.Injection) bool {
+	if len(f.reply) > 0 || bytes.HasPrefix(f.subject, jsPrefix) || !chaoshook.Of(n.faults).Publishing.Load() {
+		return false
+	}
+	for _, i := range armed {
+		if i.Fault().Op == fault.Publish && i.Fault().Kind == fault.LoseResponse && matchNATS(i, f.subject) && i.Take() {
+			i.Answered(true)
+			return true
+		}
+	}
+	return false
 }
 
 func matchNATS(i *fault.Injection, subject []byte) bool {
