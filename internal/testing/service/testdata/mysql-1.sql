@@ -24,6 +24,7 @@ CREATE TABLE IF NOT EXISTS onceline_failed (
 	body LONGBLOB NOT NULL,
 	PRIMARY KEY (marker),
 	KEY onceline_failed_seq (seq),
+	KEY onceline_failed_dead (state, seq),
 	KEY onceline_failed_due (consumer, state, due),
 	KEY onceline_failed_key (key_hash, state, seq)
 ) ENGINE = InnoDB;
