@@ -244,10 +244,10 @@ func TestCorrectHandlersPass(t *testing.T) {
 	}
 }
 
-func TestGuideStatesTheResult(t *testing.T) {
-	guide, err := os.ReadFile("../docs/guides/testing-your-service.md")
+func TestReferenceStatesTheResult(t *testing.T) {
+	page, err := os.ReadFile("../docs/reference/brokertest.md")
 	want := fmt.Sprintf("catches all %d wrong handlers and accuses none of the %d correct ones", len(wrongHandlers), len(correctHandlers))
-	if !strings.Contains(strings.Join(strings.Fields(string(guide)), " "), want) {
-		t.Errorf("the guide lacks %q: %v", want, err)
+	if !strings.Contains(strings.Join(strings.Fields(string(page)), " "), want) {
+		t.Errorf("the page lacks %q: %v", want, err)
 	}
 }

@@ -185,9 +185,9 @@ func TestParsePubAck(t *testing.T) {
 func TestParseAckSubject(t *testing.T) {
 	t.Parallel()
 	for in, want := range map[string]ackInfo{
-		"$JS.ACK.S.c.3.17.20.1700000000000000000.4":              {delivered: 3, stream: 17, stored: "1700000000000000000", pending: 4},
-		"$JS.ACK.hub.ABC123.S.c.3.17.20.1700000000000000000.4":   {delivered: 3, stream: 17, stored: "1700000000000000000", pending: 4},
-		"$JS.ACK._.ABC123.S.c.3.17.20.1700000000000000000.4.xyz": {delivered: 3, stream: 17, stored: "1700000000000000000", pending: 4},
+		"$JS.ACK.S.c.3.17.20.1700000000000000000.4":              {delivered: 3, stream: 17, consumer: "20", stored: "1700000000000000000", pending: 4},
+		"$JS.ACK.hub.ABC123.S.c.3.17.20.1700000000000000000.4":   {delivered: 3, stream: 17, consumer: "20", stored: "1700000000000000000", pending: 4},
+		"$JS.ACK._.ABC123.S.c.3.17.20.1700000000000000000.4.xyz": {delivered: 3, stream: 17, consumer: "20", stored: "1700000000000000000", pending: 4},
 		"$JS.ACK.S.c.3.17.20.1":                                  {}, "$JS.ACK.S.c.x.17.20.1.4": {}, "$JS.ACK.S.c.0.17.20.1.4": {},
 		"": {}, "_INBOX.x": {}, "$JS.ACK.": {}, "$JS.ACK.S.c.3.17.20.1.4.5": {}, "$JS.ACK.a.b.c.d.e.f.g.h.i.j.k.l.m": {},
 		"$JS.ACK.S.c.99999999999999999999.17.20.1.4": {},
