@@ -67,7 +67,7 @@ func (g *group) init(handler func(context.Context, *sql.Tx, *broker.Delivery) er
 	warn := dedup.WarnHook(func(warning string) { s.config.ErrorHook(errors.New(warning)) })
 	options := []dedup.HandlerOption{warn}
 	if g.groupCommit {
-		options = append(options, dedup.GroupCommit(max(cap(s.shares.handlers)/2, 1)))
+		options = append(options, dedup.GroupCommit(min(cap(s.shares.handlers), 8)))
 		g.workers = cmp.Or(g.workers, 1000)
 	}
 	g.workers = cmp.Or(g.workers, 8)
