@@ -7,7 +7,7 @@ import (
 )
 
 // poolShares limits the connections that the service's own work takes. The relay limits itself to a
-// quarter of the pool. The rest is always free for the application.
+// quarter of the pool. A pool of seven or more connections has some left for the application.
 type poolShares struct {
 	handlers semaphore // transactions in which a handler runs
 	retries  semaphore // the part of handlers that retries may take

@@ -38,7 +38,7 @@ func runCrashingReplica(u urls) error {
 	return s.Run(context.Background())
 }
 
-// Only RabbitMQ's quorum queues count the deliveries here. The other modes have no delivery limit.
+// Only RabbitMQ's quorum queues count deliveries across a crash. The other modes here don't.
 func TestEventThatCrashesTheProcessRunsOutOfAttempts(t *testing.T) {
 	onEachBroker(t, []string{"rabbitmq", "rabbitmq queue=stream", "servicebus", "kafka instance=one"}, func(y *system, _ localstack.Emulator) {
 		s := y.open()
