@@ -108,10 +108,11 @@ func ExampleConsume() {
 		fmt.Printf("bill %s, attempt %d\n", d.Body, d.Attempt.Number)
 		return nil // acked
 	}, broker.ConsumeOptions{
-		Workers:     1,
-		MaxAttempts: 5, // dead-letter a message after five failed attempts
-		Backoff:     broker.Backoff{Min: time.Second, Max: time.Minute},
-		ErrorHook:   func(err error) { fmt.Println("hook:", err) },
+		Workers:        1,
+		HandlerTimeout: 30 * time.Second,
+		MaxAttempts:    10, // dead-letter a message after ten failed attempts
+		Backoff:        broker.Backoff{Min: 2 * time.Second, Max: 5 * time.Minute, NoJitter: true},
+		ErrorHook:      func(err error) { fmt.Println("hook:", err) },
 	})
 	fmt.Println("ended:", err)
 	// Output:

@@ -4,15 +4,16 @@ import (
 	"context"
 	"net/http"
 	"net/http/httptest"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/onceline/onceline"
 	"github.com/onceline/onceline/adapters/memory"
 	"github.com/onceline/onceline/broker"
-	"github.com/onceline/onceline/internal/bubbletest"
 )
 
 func must(t *testing.T, err error) {
@@ -44,7 +45,9 @@ func TestOrderIsBilledOnce(t *testing.T) {
 }
 
 func TestRepeatedRequestsReachEachHandlerOnce(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	// With several processors, the race detector can crash in a bubble: https://go.dev/issue/78156.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	synctest.Test(t, func(t *testing.T) {
 		defer memory.Named("requests").Close()
 		s, err := onceline.Open(t.Context(), onceline.Config{Database: "sqlite://" + t.TempDir() + "/shop.db", Broker: "mem://requests"})
 		must(t, err)

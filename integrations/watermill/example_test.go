@@ -12,6 +12,7 @@ import (
 
 	"github.com/onceline/onceline/adapters/memory"
 	"github.com/onceline/onceline/dedup"
+	_ "github.com/onceline/onceline/dedup/sqlite"
 	onceline "github.com/onceline/onceline/integrations/watermill"
 )
 
