@@ -1,7 +1,9 @@
 package explain
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -9,11 +11,34 @@ import (
 	"github.com/onceline/onceline/conformance"
 )
 
-// boundaryPage returns the page of one broker. It lists the first mode in full. For each other
-// mode, it lists only the rows that differ from the most similar mode above it.
-func boundaryPage(product string, modes []conformance.Target) string {
+// commonBoundary returns the entries whose answers and advice are the same in all modes, each with
+// the facts of every mode.
+func commonBoundary(modes []conformance.Target) boundary.Boundary {
+	common := maps.Clone(modes[0].Boundary.Entries)
+	for _, t := range modes {
+		for c, e := range common {
+			other := t.Boundary.Entries[c]
+			e.Sources = slices.Compact(slices.Sorted(slices.Values(slices.Concat(e.Sources, other.Sources))))
+			common[c] = e
+			if answerCell(e) != answerCell(other) || e.Note != other.Note {
+				delete(common, c)
+			}
+		}
+	}
+	return boundary.Boundary{Entries: common}
+}
+
+// boundaryPage returns the page of one broker, without the claims of common. It lists the first
+// mode in full. For each other mode, it lists only the rows that differ from the most similar
+// mode above it.
+func boundaryPage(product string, modes []conformance.Target, common boundary.Boundary) string {
+	modes = slices.Clone(modes)
+	for i, t := range modes {
+		modes[i].Boundary.Entries = maps.Clone(t.Boundary.Entries)
+		maps.Copy(modes[i].Boundary.Entries, common.Entries)
+	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s# Where exactly-once ends: %s\n\nEach table gives the adapter's declared answer to a [claim](../claims.md), the vendor's answer if it differs, the supporting [facts](../facts.md), and advice. `onceline explain %[2]s` prints a summary, and `onceline verify --broker %[2]s` tests the answers. Known differences are in [divergence.md](../divergence.md).\n", Generated, product)
+	fmt.Fprintf(&b, "%s# Where exactly-once ends: %s\n\nEach table gives the adapter's declared answer to a [claim](../claims.md), the vendor's answer if it differs, advice, and the supporting [facts](../facts.md). The answers that [all brokers share](common.md) are not repeated. `onceline explain %[2]s` prints a summary, and `onceline verify --broker %[2]s` tests the answers. Known differences are in [divergence.md](../divergence.md).\n", Generated, product)
 	if len(modes) > 1 {
 		fmt.Fprintf(&b, "\nThe first mode has every row. The other modes have only the rows that differ. `onceline explain %s --all` prints every answer of one mode.\n", modes[len(modes)-1].Name)
 	}
@@ -21,7 +46,7 @@ func boundaryPage(product string, modes []conformance.Target) string {
 	for i, t := range modes {
 		fmt.Fprintf(&b, "\n## %s\n\n%s.", t.Name, strings.TrimSuffix(t.Boundary.Of, "."))
 		if i == 0 {
-			b.WriteString("\n" + tables(t.Boundary, boundary.Boundary{}))
+			b.WriteString("\n" + tables(t.Boundary, common))
 		} else {
 			base := slices.MinFunc(modes[:i], func(x, y conformance.Target) int {
 				return len(tables(t.Boundary, x.Boundary)) - len(tables(t.Boundary, y.Boundary))
@@ -47,12 +72,17 @@ func boundaryPage(product string, modes []conformance.Target) string {
 }
 
 // tables returns the tables of the claims and limits in which b differs from base, in the
-// catalogue's order. A table without rows is omitted.
+// catalogue's order. Consecutive claims with equal cells share a row. An empty table is omitted.
 func tables(b, base boundary.Boundary) string {
-	var claims, limits string
+	var claims, limits, previous string
 	for _, c := range conformance.Claims() {
-		if row := claimRow(b, c.ID); row != claimRow(base, c.ID) {
-			claims += row
+		switch cells := claimCells(b.Entries[c.ID]); cells {
+		case claimCells(base.Entries[c.ID]):
+		case previous:
+			claims = strings.TrimSuffix(claims, cells) + fmt.Sprintf(", `%s`%s", c.ID, cells)
+		default:
+			claims += fmt.Sprintf("| `%s`%s", c.ID, cells)
+			previous = cells
 		}
 	}
 	for _, n := range boundary.LimitNames() {
@@ -61,23 +91,27 @@ func tables(b, base boundary.Boundary) string {
 		}
 	}
 	if claims != "" {
-		claims = "\n| claim | declared | documented | facts | notes |\n|---|---|---|---|---|\n" + claims
+		claims = "\n| claim | answer | notes |\n|---|---|---|\n" + claims
 	}
 	if limits != "" {
-		limits = "\n| limit | | facts | notes |\n|---|---|---|---|\n" + limits
+		limits = "\n| limit | value | notes |\n|---|---|---|\n" + limits
 	}
 	return claims + limits
 }
 
-func claimRow(b boundary.Boundary, c boundary.Claim) string {
-	e, ok := b.Entries[c]
-	if !ok {
-		e.Declared = "not declared"
+func claimCells(e boundary.Entry) string {
+	return fmt.Sprintf(" | %s | %s |\n", answerCell(e), noteCell(e.Note, e.Sources))
+}
+
+func answerCell(e boundary.Entry) string {
+	if e.Documented != "" && e.Documented != e.Declared {
+		return fmt.Sprintf("%s (vendor: %s)", e.Declared, e.Documented)
 	}
-	if e.Documented == e.Declared {
-		e.Documented = ""
-	}
-	return fmt.Sprintf("| `%s` | %s | %s | %s | %s |\n", c, e.Declared, e.Documented, InCell(strings.Join(e.Sources, ", ")), InCell(e.Note))
+	return cmp.Or(string(e.Declared), "not declared")
+}
+
+func noteCell(note string, facts []string) string {
+	return InCell(strings.TrimSpace(note + " " + strings.Join(facts, ", ")))
 }
 
 func limitRow(b boundary.Boundary, n boundary.LimitName) string {
@@ -86,5 +120,5 @@ func limitRow(b boundary.Boundary, n boundary.LimitName) string {
 	if ok {
 		text = n.Text(l)
 	}
-	return fmt.Sprintf("| %s | %s | %s | %s |\n", LimitWords[n], text, InCell(strings.Join(l.Sources, ", ")), InCell(l.Note))
+	return fmt.Sprintf("| %s | %s | %s |\n", LimitWords[n], text, noteCell(l.Note, l.Sources))
 }

@@ -20,15 +20,15 @@ func TestBoundaryPageListsOnlyDifferencesBetweenModes(t *testing.T) {
 		mode("plain", entries{boundary.SettleDurable: {Declared: "final"}, boundary.InspectReplay: {Declared: "exact"}}),
 		mode("fifo", entries{boundary.SettleDurable: {Declared: "final", Note: "Only the note differs."}}),
 		mode("groups", entries{boundary.SettleDurable: {Declared: "redelivered"}}),
-	})
+	}, boundary.Boundary{})
 	_, got, _ := strings.Cut(page, "## fifo\n")
 	want := `
 New fifo. Rows that are not listed here are the same as for [plain](#plain).
 
-| claim | declared | documented | facts | notes |
-|---|---|---|---|---|
-| settle.durable | final |  |  | Only the note differs. |
-| inspect.replay | not declared |  |  |  |
+| claim | answer | notes |
+|---|---|---|
+| settle.durable | final | Only the note differs. |
+| inspect.replay | not declared |  |
 
 ### fifo before 2.1
 
@@ -38,9 +38,9 @@ Old fifo. The rows of [plain before 2.1](#plain-before-21) apply here too.
 
 New groups. Rows that are not listed here are the same as for [fifo](#fifo).
 
-| claim | declared | documented | facts | notes |
-|---|---|---|---|---|
-| settle.durable | redelivered |  |  |  |
+| claim | answer | notes |
+|---|---|---|
+| settle.durable | redelivered |  |
 
 ### groups before 2.1
 
@@ -48,5 +48,26 @@ Old groups. The rows of [plain before 2.1](#plain-before-21) apply here too.
 `
 	if strings.ReplaceAll(got, "`", "") != want || !strings.Contains(page, "| kept |") || !strings.Contains(page, "| lost |") {
 		t.Errorf("got:\n%s", page)
+	}
+}
+
+func TestBoundaryPageStatesSharedAnswersOnce(t *testing.T) {
+	t.Parallel()
+	mode := func(fact, note string) conformance.Target {
+		own := boundary.Entry{Declared: "once", Documented: "twice", Note: note}
+		return conformance.Target{Boundary: boundary.Boundary{Entries: map[boundary.Claim]boundary.Entry{
+			boundary.PublishAckDurable: {Declared: "kept", Sources: []string{fact}},
+			boundary.EffectInboxZombie: own,
+			boundary.EffectInboxReplay: own,
+		}}}
+	}
+	modes := []conformance.Target{mode("A", "First."), mode("B", "Second.")}
+	common := commonBoundary(modes)
+	if got := tables(common, boundary.Boundary{}); !strings.HasSuffix(got, "---|\n| `publish.ack.durable` | kept | A, B |\n") {
+		t.Errorf("common rows:%s", got)
+	}
+	want := "---|\n| `effect.inbox.zombie`, `effect.inbox.replay` | once (vendor: twice) | First. |\n"
+	if got := boundaryPage("broker", modes[:1], common); !strings.HasSuffix(got, want) {
+		t.Errorf("the broker's page:\n%s", got)
 	}
 }

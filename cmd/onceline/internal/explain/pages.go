@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/cmd/onceline/internal/cli"
 	"github.com/onceline/onceline/cmd/onceline/targets"
 	"github.com/onceline/onceline/conformance"
@@ -27,8 +28,10 @@ func Pages() map[string]string {
 			modes[t.Broker] = append(modes[t.Broker], t)
 		}
 	}
+	common := commonBoundary(targets.Declared())
+	pages[filepath.Join("boundaries", "common.md")] = Generated + "# Answers that all brokers share\n\nThese [claims](../claims.md) have the same answer and advice in every broker mode. Each row cites the [facts](../facts.md) of all brokers.\n" + tables(common, boundary.Boundary{})
 	for product, ts := range modes {
-		pages[filepath.Join("boundaries", product+".md")] = boundaryPage(product, ts)
+		pages[filepath.Join("boundaries", product+".md")] = boundaryPage(product, ts, common)
 	}
 	return pages
 }
