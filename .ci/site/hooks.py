@@ -16,6 +16,7 @@ CONTENT = ("*.md", "localstack/README.md", "docs/**/*.md", "docs/**/*.png")
 PAGE_LINK = re.compile(r"\[([^]]+)\]\(([^):#]+\.md)\)")
 LINK_PATH = re.compile(r"(?<=\]\()[^):#\s]+(?=[#)])")
 FENCED_CODE = re.compile(r"(^ *```.*?^ *```)", re.MULTILINE | re.DOTALL)
+SEARCH_BOOST = {"docs/guides": 2.0, "docs/design": 0.5, "docs/reference/cases.md": 0.2}
 FACT_ID = r"[A-Z]+-F-\d+"
 
 
@@ -57,6 +58,9 @@ def link_facts(text: str, page: str) -> str:
 
 def on_page_markdown(markdown: str, page: Page, config: MkDocsConfig, files: Files) -> str:
     """Adapt a page that is written for the repository to the site."""
+    for prefix, boost in SEARCH_BOOST.items():
+        if page.file.src_uri.startswith(prefix):
+            page.meta["search"] = {"boost": boost}
 
     def rewrite(link: re.Match[str]) -> str:
         """Point a link to a folder at its README, and a link to a source file at the repository."""
