@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/onceline/onceline/internal/receiveloop"
@@ -57,10 +58,6 @@ type pendingSettle struct {
 	position Position
 	handle   Handle
 	action   Action
-}
-
-func pendingSettleOf(d *Delivery, action Action) pendingSettle {
-	return pendingSettle{id: d.ID, position: d.Position, handle: d.Handle, action: action}
 }
 
 func (s *settler) run() {
@@ -135,24 +132,29 @@ func (s *settler) settleBatch() {
 // sendWithPending sends the calls together with the n oldest Pending settles.
 func (s *settler) sendWithPending(n int) {
 	first := len(s.calls)
-	if s.source.recycler == nil || n > len(s.checked) {
-		s.checked = make([]Delivery, n)
-	}
+	s.checked = slices.Grow(s.checked[:0], n)[:n]
 	for i, p := range s.pending[:n] {
 		s.checked[i] = Delivery{Message: Message{ID: p.id}, Position: p.position, Handle: p.handle}
 		s.calls = append(s.calls, Settlement{Delivery: &s.checked[i], Action: p.action})
 	}
-	clear(s.pending[:n])
-	s.pending = s.pending[n:]
 	s.settleWithin(s.opts.SettleTimeout, s.calls)
-	for _, call := range s.calls[first:] {
+	// Settles that are still Pending stay at the front, so that the oldest are dropped first.
+	// A handle can keep all messages of its fetch in memory.
+	for i, call := range slices.Backward(s.calls[first:]) {
+		if s.source.recycler == nil || call.Outcome.Err != nil {
+			s.checked = nil // the receiver may still read the deliveries
+		}
 		switch o := call.Outcome; {
 		case o.Err == nil && o.State == Pending, errors.Is(o.Err, ErrUnknownOutcome) && !errors.Is(o.Err, ErrLeaseLost):
-			s.pending = append(s.pending, pendingSettleOf(call.Delivery, call.Action))
+			n--
+			s.pending[n] = s.pending[i]
 		case o.Err != nil:
 			s.report(fmt.Errorf("a pending settle was not committed: %w", o.Err))
 		}
 	}
+	clear(s.pending[:n])
+	s.pending = s.pending[n:]
+	clear(s.checked)
 }
 
 // applyOutcomeLocked releases t, or schedules another settle.
@@ -215,7 +217,7 @@ func (s *settler) keepPending(t *task) {
 		s.pending[0] = pendingSettle{}
 		s.pending = s.pending[1:]
 	}
-	s.pending = append(s.pending, pendingSettleOf(&t.d, t.action))
+	s.pending = append(s.pending, pendingSettle{id: t.d.ID, position: t.d.Position, handle: t.d.Handle, action: t.action})
 }
 
 // checkAllPending repeats the Pending settles at shutdown, to find out whether they were

@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 	"weak"
 
@@ -81,16 +82,18 @@ func TestRecordsBehindAFailingOneAreFreed(t *testing.T) {
 			at.Publish(t, p, messages(size, i*size)...)
 			at.Eventually(t, "the round is handled", func() bool { return handled.Load() == int64((i+1)*size-1) })
 		}
+		synctest.Wait() // for the last acks
 		runtime.GC()
-		kept := 0
-		for _, rec := range records {
+		// A fetch is one allocation. The failing record pins the first round, and the newest
+		// 1,024 pending acks pin the last two.
+		kept, old := 0, records[size:(rounds-2)*size]
+		for _, rec := range old {
 			if rec.Value() != nil {
 				kept++
 			}
 		}
-		// Consume still asks after the newest pending acks, and a fetch is one allocation.
-		if kept > 3*size {
-			t.Errorf("%d of %d acked records are still in memory", kept, len(records))
+		if kept > 0 {
+			t.Errorf("%d of %d acked records are still in memory", kept, len(old))
 		}
 		stop()
 		if err := <-ended; err != nil {
