@@ -1,7 +1,6 @@
 package localstack_test
 
 import (
-	"errors"
 	"net"
 	"slices"
 	"strconv"
@@ -40,8 +39,8 @@ func streamEnvironment(t *testing.T, url string) *stream.Environment {
 	if err != nil {
 		t.Fatal(err)
 	}
-	env, err := stream.NewEnvironment(stream.NewEnvironmentOptions().SetRPCTimeout(30 * time.Second).SetHost(host).SetPort(n).SetUser("guest").SetPassword("guest").
-		SetRPCTimeout(2 * time.Second).                                  // also of what it asks of a connection that was cut
+	env, err := stream.NewEnvironment(stream.NewEnvironmentOptions().SetHost(host).SetPort(n).SetUser("guest").SetPassword("guest").
+		SetRPCTimeout(mustCome).
 		SetAddressResolver(stream.AddressResolver{Host: host, Port: n})) // the model knows no proxy
 	if err != nil {
 		t.Fatal(err)
@@ -114,10 +113,7 @@ func rabbitStreamFaults(t *testing.T, e localstack.Emulator) {
 		t.Errorf("%v confirmed, want 8 alone", got)
 	}
 	counts(t, dropped, 1, 0, 0)
-	if err := p.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if got := streamRead(t, env, 6); !slices.Equal(got, []string{"1", "2", "3", "4", "5", "8"}) {
+	if got := streamRead(t, e.URL(), 6); !slices.Equal(got, []string{"1", "2", "3", "4", "5", "8"}) {
 		t.Errorf("stored %v", got)
 	}
 
@@ -126,35 +122,39 @@ func rabbitStreamFaults(t *testing.T, e localstack.Emulator) {
 		t.Error("an injected refusal was not seen")
 	}
 	counts(t, none, 1, 0, 0)
+	c, err := env.NewConsumer("s", func(stream.ConsumerContext, *amqp.Message) { t.Error("a lost chunk was delivered") },
+		stream.NewConsumerOptions().SetOffset(stream.OffsetSpecification{}.Next()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	closed := c.NotifyClose()
 	cut := inject(t, e, localstack.Fault{Op: localstack.Receive, Kind: localstack.LoseResponse, Match: "s", Times: 1})
-	// The connection ends right behind the answer to this, and the SDK may see its end first.
-	_, err = env.NewConsumer("s", func(stream.ConsumerContext, *amqp.Message) {}, stream.NewConsumerOptions().SetOffset(stream.OffsetSpecification{}.First()))
-	if err := errors.Join(err, cut.WaitApplied(t.Context())); cut.Applied() == 0 {
+	streamSend(t, p, confirms, 1, 9)
+	select {
+	case <-closed:
+	case <-time.After(mustCome):
+		t.Fatal("the connection is still open after a lost chunk")
+	}
+	if err := cut.WaitApplied(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	counts(t, cut, 1, 1, 0)
-	if got := streamRead(t, env, 6); len(got) != 6 {
+	if got := streamRead(t, e.URL(), 7); got[6] != "9" {
 		t.Errorf("read %v after a lost chunk", got)
 	}
 }
 
-// streamRead returns the first n messages of stream s.
-func streamRead(t *testing.T, env *stream.Environment, n int) []string {
+// streamRead returns the first n messages of stream s. It opens its own connections, because
+// the SDK has a data race if it subscribes on a connection that a fault has just cut.
+func streamRead(t *testing.T, url string, n int) []string {
 	t.Helper()
 	got := make(chan string, 100)
-	// The SDK may subscribe on a connection that a fault has just cut, and then waits two
-	// seconds in vain.
-	var c *stream.Consumer
-	for tries := 3; ; tries-- {
-		var err error
-		c, err = env.NewConsumer("s", func(_ stream.ConsumerContext, m *amqp.Message) { got <- string(m.GetData()) },
-			stream.NewConsumerOptions().SetOffset(stream.OffsetSpecification{}.First()))
-		if err == nil {
-			break
-		}
-		if tries == 1 {
-			t.Fatal(err)
-		}
+	env := streamEnvironment(t, url)
+	defer env.Close()
+	c, err := env.NewConsumer("s", func(_ stream.ConsumerContext, m *amqp.Message) { got <- string(m.GetData()) },
+		stream.NewConsumerOptions().SetOffset(stream.OffsetSpecification{}.First()))
+	if err != nil {
+		t.Fatal(err)
 	}
 	defer c.Close()
 	var all []string
