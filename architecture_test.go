@@ -57,7 +57,7 @@ var rules = []struct{ packages, imports string }{
 
 	{"adapters/internal/...", "broker/... adapters/internal/... internal/grace internal/redrive internal/sleep"},
 	{"adapters/rabbitmq/internal/rabbittest", "broker adapters/internal/... adapters/rabbitmq/internal/config localstack/... internal/bubbletest external"},
-	{"adapters/...", "broker/... adapters/internal/... adapters/kafka/internal/... adapters/rabbitmq/internal/... internal/faultcount internal/origin internal/grace internal/redrive internal/sleep internal/throttle internal/transfer external"},
+	{"adapters/...", "broker/... adapters/internal/... adapters/kafka/internal/... adapters/rabbitmq/internal/... localstack/servicebus/sqlfilter internal/filters/... internal/faultcount internal/origin internal/grace internal/redrive internal/sleep internal/throttle internal/transfer external"},
 
 	{"conformance/history", "internal/input"},
 	{"conformance/report", "broker/boundary conformance/history"},
@@ -75,7 +75,7 @@ var rules = []struct{ packages, imports string }{
 	{"localstack/internal/proxy/...", "localstack/fault localstack/memnet localstack/internal/proxy localstack/rabbitmq/amqp internal/chaoshook external"},
 	{"localstack/configfile localstack/control", "localstack/... internal/input external"},
 	{"localstack", "external"},
-	{"localstack/...", "localstack/internal/... localstack/fault localstack/clock localstack/entity localstack/memnet localstack/rabbitmq/amqp localstack/servicebus/amqp internal/chaoshook external"},
+	{"localstack/...", "localstack/internal/... localstack/fault localstack/clock localstack/entity localstack/memnet localstack/rabbitmq/amqp localstack/servicebus/amqp internal/chaoshook internal/filters/... external"},
 
 	{"internal/testing/servertest", "localstack/..."},
 	{"dedup/mysql dedup/postgres dedup/sqlite dedup/redis dedup/otel", "broker dedup dedup/internal/... internal/claimfirst internal/sqlstore external"},
@@ -160,6 +160,9 @@ func TestOneAdapterOneSDK(t *testing.T) {
 			}
 		}
 		if slices.ContainsFunc(p.Deps, func(d string) bool {
+			if d == module+"/localstack/servicebus/sqlfilter" { // an expression evaluator, whose import path is released
+				return false
+			}
 			return strings.HasPrefix(d, "github.com/nats-io/nats-server") || strings.Contains(d, "kfake") || strings.Contains(d, "pstest") || strings.HasPrefix(d, module+"/localstack")
 		}) {
 			t.Errorf("%s links an emulator", p.ImportPath)

@@ -80,6 +80,9 @@ type Options struct {
 	// AllGroups makes Redrive publish each message to all groups of the topic, without checking
 	// that any of them gets it. Use it if the group that failed was renamed.
 	AllGroups bool
+	// Strict makes Redrive leave a message if the credentials don't allow the check that its group
+	// will get the copy. By default, Redrive reports a warning to [broker.WatchErrors] and continues.
+	Strict bool
 	// Report, if not nil, is called for each selected message. err is nil if the message is
 	// redriven or deleted, and otherwise the reason why it stays.
 	Report func(m *broker.DeadLetteredMessage, err error)

@@ -29,11 +29,14 @@ import (
 // These messages stay, which is not an error; [Result] counts them:
 //   - A message whose SourceTopic is known and differs from topic, unless o.AnySource is set. The
 //     names are compared as text, so an ARN differs from the topic's plain name.
-//   - A message whose group no longer exists, or has a filter that may drop the copy.
+//   - A message whose group no longer exists, or has a filter that doesn't pass the copy. See also o.Strict.
 //   - A message that the broker refuses.
 func Redrive(ctx context.Context, c broker.Conn, from broker.Entity, topic string, o Options) (_ Result, err error) {
 	if from.Group != "" && from.Topic == topic {
 		return Result{}, broker.Errorf(broker.ErrInvalid, nil, "redrive to %s: this is the dead-letter topic itself", topic)
+	}
+	if o.Strict {
+		ctx = redrive.Strict(ctx)
 	}
 	r := &redriver{Options: o, conn: c, topic: topic, routes: map[[2]string]route{}, publishers: map[target]broker.Publisher{}}
 	defer func() { err = errors.Join(err, r.closePublishers(ctx)) }()
@@ -73,7 +76,7 @@ type target struct {
 type outgoing struct {
 	broker.Message
 	from     *broker.DeadLetteredMessage
-	fallback *redrive.Route
+	fallback bool // the route has a Fallback
 	to       target
 	queue    string // empty if the copy goes to a topic
 	stays    *error // receives the reason if the dead letter must stay
@@ -136,7 +139,7 @@ func (r *redriver) copyOf(ctx context.Context, m *broker.DeadLetteredMessage) (o
 	if err == nil && !to.direct && r.Shared != nil {
 		r.Shared(m, way.Group != "")
 	}
-	return outgoing{Message: c.Message, from: m, fallback: way.Fallback, to: to, queue: way.Queue}, err
+	return outgoing{Message: c.Message, from: m, fallback: way.Fallback != nil, to: to, queue: way.Queue}, err
 }
 
 // newID returns an ID for a message without one. If the message has no position, the ID is random.
@@ -214,8 +217,11 @@ func (r *redriver) publish(ctx context.Context, copies []outgoing) (fatal error)
 			}
 			switch {
 			case fatal != nil, concernsOnlyMessage(*c.stays):
-			case c.fallback != nil && errors.Is(*c.stays, broker.ErrUnauthorized):
-				r.routes[routeKey(c.from)] = route{Route: *c.fallback}
+			case c.fallback && errors.Is(*c.stays, broker.ErrUnauthorized):
+				if way := r.routes[routeKey(c.from)]; way.Fallback != nil { // only for the route's first copy
+					way.Route, way.err = way.Fallback(ctx)
+					r.routes[routeKey(c.from)] = way
+				}
 				copies, fatal = r.appendCopy(ctx, copies, c.from, c.stays)
 			default:
 				fatal = *c.stays

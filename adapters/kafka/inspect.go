@@ -96,8 +96,7 @@ func (c *conn) RedriveRoute(ctx context.Context, m *broker.DeadLetteredMessage, 
 	}
 	err := inspect.CheckGroupExists(ctx, c.Cluster, group)
 	if client.Denied(err) {
-		c.WarnOnce("redrive "+m.Source, redrive.Unchecked(m.Source, err))
-		err = nil
+		err = redrive.Unchecked(ctx, func(warning error) { c.WarnOnce("redrive "+m.Source, warning) }, m.Source, err)
 	}
 	return redrive.Route{Group: m.Source}, err
 }

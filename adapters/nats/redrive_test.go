@@ -37,6 +37,27 @@ func TestRedriveKeepsTheSubject(t *testing.T) {
 	}
 }
 
+func TestRedriveLeavesAMessageWhoseSubjectMovedToAnotherStream(t *testing.T) {
+	s := newDeadLetters(t, 0)
+	name := "events-" + streamName(s.e.Topic)
+	stream, err := s.js().CreateStream(guard(t), jetstream.StreamConfig{Name: name, Subjects: []string{name + ".*"}})
+	s.check(err)
+	_, err = stream.CreateConsumer(guard(t), jetstream.ConsumerConfig{Durable: "billing", AckWait: longLease})
+	s.check(err)
+	_, err = s.js().Publish(guard(t), name+".placed", nil)
+	s.check(err)
+	r := at.Subscribe(t, s.conn, broker.Entity{Subscription: name + "/billing", DeadLetter: s.e.Topic})
+	at.Settle(t, r, broker.DeadLetter, *at.ReceiveOne(t, r))
+
+	_, err = s.js().UpdateStream(guard(t), jetstream.StreamConfig{Name: name, Subjects: []string{name + ".cancelled", name + ".paid"}})
+	s.check(err)
+	_, err = s.js().CreateStream(guard(t), jetstream.StreamConfig{Name: name + "-placed", Subjects: []string{name + ".placed"}})
+	s.check(err)
+	if result, err := deadletter.Redrive(guard(t), s.conn, s.e, name+".placed", deadletter.Options{}); err != nil || result.Refused != 1 {
+		t.Errorf("%+v: %v", result, err)
+	}
+}
+
 func TestInspectionThroughALeafNode(t *testing.T) {
 	t.Parallel()
 	run := func(o *server.Options) *server.Server {

@@ -14,6 +14,7 @@ import (
 
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/deadletter"
 	"github.com/onceline/onceline/internal/bubbletest"
 	"github.com/onceline/onceline/localstack/pubsub"
 	"github.com/onceline/onceline/localstack/servers"
@@ -240,4 +241,28 @@ func TestInspectionOnVendorEmulator(t *testing.T) {
 		}
 	})
 	t.Run("replay", func(t *testing.T) { checkReplay(t, c, createWithHistory(t, c, "orders", false), 2*time.Second) })
+}
+
+// A filter can't be updated, so an operator replaces the subscription to change it.
+func TestRedriveLeavesAMessageThatANarrowedFilterRejects(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		_, c := startBilling(t)
+		r := at.Subscribe(t, c, billing)
+		for _, region := range []string{"eu", "us"} {
+			at.Publish(t, at.OpenPublisher(t, c, billing.Topic), broker.Message{ID: region, Headers: broker.Headers{{Key: "region", Value: region}}})
+			settle(t, r, broker.DeadLetter, *at.ReceiveOne(t, r))
+		}
+		at.Close(t, r)
+		subs, name := subscriptionClientOf(t, c), at.WantScan(t, c, billing.DeadLetters(), nil, 2)[0].Source
+		sub, err := subs.GetSubscription(t.Context(), &pb.GetSubscriptionRequest{Subscription: name})
+		at.WantErr(t, err, nil)
+		at.WantErr(t, subs.DeleteSubscription(t.Context(), &pb.DeleteSubscriptionRequest{Subscription: name}), nil)
+		sub.Filter = `attributes.region = "us"`
+		_, err = subs.CreateSubscription(t.Context(), sub)
+		at.WantErr(t, err, nil)
+		result, err := deadletter.Redrive(t.Context(), c, billing.DeadLetters(), billing.Topic, deadletter.Options{})
+		if d := at.ReceiveOne(t, at.Subscribe(t, c, billing)); err != nil || result.Done != 1 || result.Refused != 1 || d.ID != "us" {
+			t.Errorf("received %s after %+v: %v", d.ID, result, err)
+		}
+	})
 }

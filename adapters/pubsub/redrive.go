@@ -3,16 +3,17 @@ package pubsub
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path"
-	"slices"
 	"strings"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/filters/pubsubfilter"
 	"github.com/onceline/onceline/internal/redrive"
 )
 
-// RedriveRoute implements redrive.Router. A subscription's filter tests only attributes and can't
-// be changed, so a copy passes it if it has the same attributes.
+// RedriveRoute implements redrive.Router. The copy has to pass the subscription's filter, which
+// can differ from the one that the message passed if the subscription was replaced.
 func (c *conn) RedriveRoute(ctx context.Context, m *broker.DeadLetteredMessage, topic string) (r redrive.Route, _ error) {
 	if !strings.HasPrefix(m.Source, "projects/") {
 		return r, nil
@@ -21,27 +22,29 @@ func (c *conn) RedriveRoute(ctx context.Context, m *broker.DeadLetteredMessage, 
 	name, _ := c.topicName(topic)
 	switch {
 	case errors.Is(err, broker.ErrUnauthorized):
-		c.ReportWarning(redrive.Unchecked(m.Source, err))
-		if m.SourceTopic == "" {
-			return r, nil
+		if err := redrive.Unchecked(ctx, c.ReportWarning, m.Source, err); err != nil || m.SourceTopic == "" {
+			return r, err
 		}
 	case err != nil:
 		return r, err
-	case sub.Topic != name:
+	case sub.Topic != name || sub.Detached:
 		return r, broker.Errorf(broker.ErrUnroutable, nil, "%s doesn't subscribe to %s", m.Source, topic)
 	}
-	return redrive.Route{Group: path.Base(m.Source), Prepare: func(_ *broker.DeadLetteredMessage, out *redrive.Copy) error {
-		filter, sent := sub.GetFilter(), map[string]string{}
-		putHeaders(sent, out.Headers)
-		isMissed := func(h broker.Header) bool {
-			_, ok := sent[h.Key]
-			return !ok && strings.Contains(filter, h.Key)
+	r.Group = path.Base(m.Source)
+	accepts, err := pubsubfilter.Parse(sub.GetFilter())
+	if err != nil {
+		return r, redrive.Unchecked(ctx, c.ReportWarning, m.Source, fmt.Errorf("parse its filter: %w", err))
+	} else if accepts == nil {
+		return r, nil
+	}
+	r.Prepare = func(_ *broker.DeadLetteredMessage, out *redrive.Copy) error {
+		sent, err := encode(&out.Message, !c.opts.plainKeys)
+		if err == nil && !accepts(sent.Attributes) {
+			err = broker.Errorf(broker.ErrUnroutable, nil, "the filter of %s rejects the copy; publish a corrected message, or delete this one", sub.Name)
 		}
-		if strings.Contains(filter, broker.ReservedPrefix) || slices.ContainsFunc(out.Headers, isMissed) {
-			return broker.Errorf(broker.ErrUnroutable, nil, "the filter of %s tests an attribute that differs in the copy", sub.Name)
-		}
-		return nil
-	}}, nil
+		return err
+	}
+	return r, nil
 }
 
 // AddressName implements redrive.Addressee. It omits the project, which has an ID and a number.

@@ -223,6 +223,9 @@ func redriveFallsBackToTheExchange(s *inspected) {
 	ms := at.Messages(20, "m") // several batches
 	s.publish(exchange+"/order.placed", ms...)
 	s.settleAll(e, broker.DeadLetter, len(ms))
+	if r, err := deadletter.Redrive(s.Context(), s.dial("operator"), s.dead, e.Topic, deadletter.Options{Strict: true}); err != nil || r.Refused != int64(len(ms)) {
+		s.Fatalf("the strict redrive returned %+v: %v", r, err)
+	}
 	if r, err := deadletter.Redrive(s.Context(), s.dial("operator"), s.dead, e.Topic, deadletter.Options{}); err != nil || r.Done != int64(len(ms)) {
 		s.Fatalf("the redrive returned %+v: %v", r, err)
 	}

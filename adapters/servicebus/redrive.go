@@ -3,15 +3,16 @@ package servicebus
 import (
 	"context"
 	"errors"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/Azure/azure-sdk-for-go/sdk/messaging/azservicebus"
 	"github.com/Azure/azure-sdk-for-go/sdk/messaging/azservicebus/admin"
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
 	"github.com/onceline/onceline/internal/redrive"
+	"github.com/onceline/onceline/localstack/servicebus/sqlfilter"
 )
 
 // RedriveRoute implements redrive.Router. Only its topic can send to a subscription, so the copy
@@ -32,8 +33,7 @@ func (c *conn) RedriveRoute(ctx context.Context, m *broker.DeadLetteredMessage, 
 		}
 	}
 	if errors.Is(err, broker.ErrUnauthorized) || errors.Is(err, errNoAdmin) {
-		c.ReportWarning(redrive.Unchecked(m.Source, err))
-		return r, nil
+		return r, redrive.Unchecked(ctx, c.ReportWarning, m.Source, err)
 	} else if err != nil {
 		return r, err
 	}
@@ -41,13 +41,16 @@ func (c *conn) RedriveRoute(ctx context.Context, m *broker.DeadLetteredMessage, 
 	for _, page := range pages {
 		rules = append(rules, page.Rules...)
 	}
-	remedy := redrivenFilter(r.Group)
-	switch {
-	case slices.ContainsFunc(rules, func(rule admin.RuleProperties) bool { return passesAll(rule, remedy) }):
-	case len(rules) == 0 || slices.ContainsFunc(rules, mayDropCopy):
-		return r, broker.Errorf(broker.ErrUnroutable, nil, "the rules of %s may drop the copy; add a rule with the filter %s, without an action", m.Source, remedy)
-	default:
-		c.ReportWarning(broker.Errorf(broker.ErrConflict, nil, "redrive to %s: the copies must pass its filter again; if that has changed since the messages arrived, it may drop them; a rule with the filter %s prevents that", m.Source, remedy))
+	r.Prepare = func(m *broker.DeadLetteredMessage, out *redrive.Copy) error {
+		addressed := out.Message
+		addressed.Copy += redrive.Address(redrive.Scope(topic, out.Headers), r.Group)
+		sent, err := encode(&addressed, false)
+		if err != nil {
+			return broker.Errorf(broker.ErrInvalid, err, "encode the copy")
+		} else if !slices.ContainsFunc(rules, filterInput{sent}.passes) {
+			return broker.Errorf(broker.ErrUnroutable, nil, "no rule of %s is sure to pass the copy; add a rule with the filter %s, without an action", m.Source, redrivenFilter(r.Group))
+		}
+		return nil
 	}
 	return r, nil
 }
@@ -57,26 +60,61 @@ func redrivenFilter(group string) string {
 	return "[" + driver.HeaderCopy + "] LIKE '" + redrive.LikePattern(group) + "'"
 }
 
-// passesAll reports whether a rule passes every message that filter passes.
-func passesAll(rule admin.RuleProperties, filter string) bool {
-	sql, _ := rule.Filter.(*admin.SQLFilter)
-	_, isTrue := rule.Filter.(*admin.TrueFilter)
-	return isTrue || sql != nil && (sql.Expression == "1=1" || sql.Expression == filter)
+// filterInput implements sqlfilter.Message for a message that is about to be sent.
+type filterInput struct {
+	*azservicebus.AMQPAnnotatedMessage
 }
 
-// changedProperty matches the properties in which a copy differs from its original.
-var changedProperty = regexp.MustCompile(`(?i)sys\.\W?(messageid|timetolive|expires|enqueued|scheduled|sequence|size|partitionkey)|` + broker.ReservedPrefix)
-
-// mayDropCopy reports whether a rule may pass a message, but not the copy of its dead letter. A
-// dead letter has the properties that the rule's action has set.
-func mayDropCopy(rule admin.RuleProperties) bool {
+// passes reports whether the rule selects m. It is false if the filter can't be evaluated.
+func (m filterInput) passes(rule admin.RuleProperties) bool {
 	switch f := rule.Filter.(type) {
+	case *admin.TrueFilter:
+		return true
 	case *admin.SQLFilter:
-		return rule.Action != nil || changedProperty.MatchString(f.Expression)
+		return m.matches(f.Expression, f.Parameters)
 	case *admin.CorrelationFilter:
-		return rule.Action != nil || f.MessageID != nil
+		all := true
+		for name, want := range map[string]*string{"messageid": f.MessageID, "correlationid": f.CorrelationID, "sessionid": f.SessionID,
+			"label": f.Subject, "to": f.To, "replyto": f.ReplyTo, "replytosessionid": f.ReplyToSessionID, "contenttype": f.ContentType} {
+			all = all && (want == nil || m.matches("sys."+name+" = @value", map[string]any{"@value": *want}))
+		}
+		for name, want := range f.ApplicationProperties {
+			all = all && m.matches("property(@name) = @value", map[string]any{"@name": name, "@value": want})
+		}
+		return all
 	}
-	return true
+	return false
+}
+
+func (m filterInput) matches(expression string, params map[string]any) bool {
+	filter, err := sqlfilter.Parse(expression, params)
+	if err != nil {
+		return false
+	}
+	ok, err := filter.Match(m)
+	return ok && err == nil
+}
+
+func (m filterInput) Application(name string) (any, bool) {
+	for key, value := range m.ApplicationProperties {
+		if strings.EqualFold(key, name) {
+			return value, true
+		}
+	}
+	return nil, false
+}
+
+// System returns false for the properties that the service sets, because they can't be predicted.
+func (m filterInput) System(name string) (any, bool) {
+	p := m.Properties
+	value, known := map[string]any{"messageid": p.MessageID, "correlationid": p.CorrelationID, "sessionid": p.GroupID, "label": p.Subject,
+		"subject": p.Subject, "to": p.To, "replyto": p.ReplyTo, "replytosessionid": p.ReplyToGroupID, "contenttype": p.ContentType}[strings.ToLower(name)]
+	if s, isText := value.(*string); s != nil {
+		return *s, true
+	} else if isText {
+		return nil, true
+	}
+	return value, known
 }
 
 // AddressName implements redrive.Addressee.

@@ -48,6 +48,29 @@ func TestRedriveLeavesAMessageThatARuleMayDrop(t *testing.T) {
 	})
 }
 
+func TestRedriveLeavesAMessageThatANarrowedFilterRejects(t *testing.T) {
+	for name, c := range map[string]struct{ rejects, accepts admin.RuleFilter }{
+		"sql":        {&admin.SQLFilter{Expression: "region = 'us'"}, &admin.SQLFilter{Expression: "Region = @r AND sys.SessionId = 'k'", Parameters: map[string]any{"@r": "eu"}}},
+		"property":   {&admin.CorrelationFilter{ApplicationProperties: map[string]any{"region": "us"}}, &admin.CorrelationFilter{ApplicationProperties: map[string]any{"region": "eu"}}},
+		"system":     {&admin.CorrelationFilter{Subject: new("placed")}, &admin.CorrelationFilter{SessionID: new("k")}},
+		"message-id": {&admin.SQLFilter{Expression: "sys.MessageId = 'x'"}, &admin.TrueFilter{}},
+	} {
+		virtualRun(t, name, func(t *testing.T) {
+			client := start(t).dial(t)
+			at.Ensure(t, client, billing)
+			at.Publish(t, at.OpenPublisher(t, client, billing.Topic), broker.Message{ID: "x", Key: "k", Headers: broker.Headers{{Key: "region", Value: "eu"}}})
+			r := at.Subscribe(t, client, billing)
+			at.Settle(t, r, broker.DeadLetter, *at.ReceiveOne(t, r))
+			for done, filter := range []admin.RuleFilter{c.rejects, c.accepts} {
+				_, err := at.Unwrap[*conn](t, client).admin.UpdateRule(t.Context(), "orders", "billing", admin.RuleProperties{Name: "$Default", Filter: filter})
+				at.WantErr(t, err, nil)
+				wantRedriven(t, client, billing.DeadLetters(), int64(done))
+			}
+			at.ReceiveOne(t, r)
+		})
+	}
+}
+
 func TestExpiredDeadLetterCanBeRedriven(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c := start(t).dial(t)

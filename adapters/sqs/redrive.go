@@ -1,7 +1,10 @@
 package sqs
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"path"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -9,6 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sns"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/filters/snsfilter"
 	"github.com/onceline/onceline/internal/redrive"
 )
 
@@ -25,16 +29,12 @@ func (c *conn) RedriveRoute(ctx context.Context, m *broker.DeadLetteredMessage, 
 	if err != nil {
 		return r, err
 	}
-	throughTopic := routeThroughFilters(t)
 	source, err := c.queueRef(m.Source)
 	if err != nil { // the dead letter had no room to record its queue
-		if filtered, err := c.hasFilters(ctx, t); !filtered && err == nil {
-			return r, nil
+		if filtered, err := c.hasFilters(ctx, t); filtered || err != nil {
+			return c.uncheckedRoute(ctx, t, "its group", cmp.Or(err, errors.New("the topic has filters, and the dead letter doesn't record its queue")))
 		}
-		return throughTopic, nil
-	}
-	if m.SourceTopic != "" { // otherwise the queue may belong to another topic, and all groups would skip the copy
-		throughTopic.Group = m.Source
+		return r, nil
 	}
 	q, err := c.findQueue(ctx, source)
 	if absent(err) && source.owner == "" && c.opts.account == "" { // GetQueueUrl may be denied (SQS-F-710)
@@ -45,11 +45,62 @@ func (c *conn) RedriveRoute(ctx context.Context, m *broker.DeadLetteredMessage, 
 	if err != nil {
 		return r, err
 	}
-	return redrive.Route{Queue: path.Base(path.Dir(q.URL)) + "/" + q.Name, Fallback: &throughTopic}, nil
+	var group string
+	if m.SourceTopic != "" { // otherwise the queue may belong to another topic, and all groups would skip the copy
+		group = m.Source
+	}
+	return redrive.Route{Queue: path.Base(path.Dir(q.URL)) + "/" + q.Name, Fallback: func(ctx context.Context) (redrive.Route, error) {
+		r, err := c.routeThroughSubscription(ctx, t, q)
+		r.Group = group
+		return r, err
+	}}, nil
 }
 
-// routeThroughFilters returns a route through the topic t. It refuses a copy that a filter policy may drop.
-func routeThroughFilters(t *Queue) redrive.Route {
+// routeThroughSubscription returns the route to q through the topic t. It refuses a copy that SNS
+// would not deliver to q.
+func (c *conn) routeThroughSubscription(ctx context.Context, t, q *Queue) (r redrive.Route, _ error) {
+	const remedy = "grant sqs:SendMessage on the queue, so that the copy bypasses the topic"
+	unchecked := func(cause error) (redrive.Route, error) {
+		if errors.Is(cause, broker.ErrUnavailable) || errors.Is(cause, broker.ErrBusy) {
+			return r, cause
+		}
+		return c.uncheckedRoute(ctx, t, q.Name, fmt.Errorf("%s: %w", remedy, cause))
+	}
+	if q.ARN == "" {
+		return unchecked(errors.New("sqs:GetQueueAttributes is denied"))
+	}
+	subscription, err := c.subscriptionOf(ctx, t, q.ARN)
+	if err != nil {
+		return unchecked(err)
+	} else if !arn.IsARN(aws.ToString(subscription)) {
+		return r, broker.Errorf(broker.ErrUnroutable, nil, "%s doesn't subscribe to %s; %s", q.Name, t.Name, remedy)
+	}
+	has, err := c.topics.admin.GetSubscriptionAttributes(ctx, &sns.GetSubscriptionAttributesInput{SubscriptionArn: subscription})
+	if err != nil {
+		return unchecked(failure(ctx, err, "read its subscription"))
+	}
+	filter, err := snsfilter.Parse(has.Attributes["FilterPolicy"])
+	if err != nil {
+		return unchecked(fmt.Errorf("parse its filter policy: %w", err))
+	}
+	return redrive.Route{Prepare: func(_ *broker.DeadLetteredMessage, out *redrive.Copy) error {
+		sent, tested := encode(&out.Message, t.FIFO, nil), snsfilter.Properties{}
+		for name, a := range sent.MessageAttributes {
+			tested.AddAttribute(name, aws.ToString(a.DataType), aws.ToString(a.StringValue))
+		}
+		if has.Attributes["FilterPolicyScope"] == "MessageBody" {
+			tested = snsfilter.BodyProperties(aws.ToString(sent.MessageBody))
+		}
+		if !filter.Accepts(tested) {
+			return broker.Errorf(broker.ErrUnroutable, nil, "the filter policy of %s rejects the copy; %s", q.Name, remedy)
+		}
+		return nil
+	}}, nil
+}
+
+// uncheckedRoute returns a route through the topic t to a group whose filter policy is unknown. It
+// refuses a copy that lacks an attribute of the message.
+func (c *conn) uncheckedRoute(ctx context.Context, t *Queue, group string, cause error) (redrive.Route, error) {
 	return redrive.Route{Prepare: func(_ *broker.DeadLetteredMessage, out *redrive.Copy) error {
 		sent := encode(&out.Message, t.FIFO, nil).MessageAttributes
 		for _, h := range plainHeaders(out.Headers, maxAttributes) {
@@ -58,7 +109,7 @@ func routeThroughFilters(t *Queue) redrive.Route {
 			}
 		}
 		return nil
-	}}
+	}}, redrive.Unchecked(ctx, c.ReportWarning, group, cause)
 }
 
 // AddressName implements redrive.Addressee.

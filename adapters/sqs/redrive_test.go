@@ -110,6 +110,9 @@ func TestRedriveWithoutPermissionOnTheGroupsQueue(t *testing.T) {
 				dead := s.QueueARN("dead_dead-letters")
 
 				s.Restrict(append(required, optional)...)
+				if result, err := deadletter.Redrive(t.Context(), c, broker.Entity{Subscription: dead}, "orders", deadletter.Options{Strict: true}); err != nil || result.Refused != 1 {
+					t.Fatalf("strict: %+v: %v", result, err)
+				}
 				if result, err := deadletter.Redrive(t.Context(), c, broker.Entity{Subscription: dead}, "orders", deadletter.Options{}); err != nil || result.Done != 1 {
 					t.Fatalf("%+v: %v", result, err)
 				}
@@ -127,4 +130,40 @@ func TestRedriveWithoutPermissionOnTheGroupsQueue(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRedriveThroughTheTopicChecksTheSubscription(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		s := localsqs.New()
+		t.Cleanup(func() { at.Close(t, s) })
+		c := dialTo(t, "sqs://127.0.0.1:1/?anonymous=true&region=us-east-1&fanout=sns", WithTransport(func(http.RoundTripper) http.RoundTripper { return s.Transport() }))
+		e := broker.Entity{Topic: "orders", Group: "billing", DeadLetter: "dead"}
+		at.Ensure(t, c, e)
+		r := at.Subscribe(t, c, e)
+		for _, region := range []string{"eu", "us"} {
+			at.Publish(t, at.OpenPublisher(t, c, e.Topic), broker.Message{ID: region, Headers: broker.Headers{{Key: "region", Value: region}}})
+			at.Settle(t, r, broker.DeadLetter, *at.ReceiveOne(t, r))
+		}
+		wantRedriven := func(done int64) {
+			t.Helper()
+			s.Restrict("sns:*", "sqs:Get*", "sqs:List*", "sqs:ReceiveMessage", "sqs:ChangeMessageVisibility", "sqs:DeleteMessage")
+			result, err := deadletter.Redrive(t.Context(), c, e.DeadLetters(), e.Topic, deadletter.Options{})
+			if got := at.TryReceive(t, r, 2, time.Second); err != nil || result.Done != done || result.Refused != 1 || len(got) != int(done) {
+				t.Fatalf("received %d messages after %+v: %v", len(got), result, err)
+			} else if done > 0 {
+				at.Settle(t, r, broker.Ack, got...)
+			}
+		}
+		topics := at.Unwrap[*conn](t, c).topics.admin
+		listed, err := topics.ListSubscriptionsByTopic(t.Context(), &sns.ListSubscriptionsByTopicInput{TopicArn: new("arn:aws:sns:us-east-1:000000000000:orders")})
+		at.WantErr(t, err, nil)
+		subscription := listed.Subscriptions[0].SubscriptionArn
+		_, err = topics.SetSubscriptionAttributes(t.Context(), &sns.SetSubscriptionAttributesInput{
+			SubscriptionArn: subscription, AttributeName: new("FilterPolicy"), AttributeValue: new(`{"region": ["us"]}`)})
+		at.WantErr(t, err, nil)
+		wantRedriven(1)
+		_, err = topics.Unsubscribe(t.Context(), &sns.UnsubscribeInput{SubscriptionArn: subscription})
+		at.WantErr(t, err, nil)
+		wantRedriven(0)
+	})
 }

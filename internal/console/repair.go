@@ -25,6 +25,7 @@ type repair struct {
 	source *source
 	entity broker.Entity
 	client string
+	strict bool // see deadletter.Options
 }
 
 // NeedsTopic reports whether the user must name a destination.
@@ -59,7 +60,7 @@ func (c *Console) changeDeadLetters(r *request) error {
 		return err
 	}
 	p := &repair{Action: r.Form.Get("action"), From: entityName(from), Reason: r.Form.Get("reason"), Topic: strings.TrimSpace(r.Form.Get("topic")),
-		source: r.source, entity: from, client: r.RemoteAddr}
+		source: r.source, entity: from, client: r.RemoteAddr, strict: !r.Form.Has("unchecked")}
 	title := map[string]string{"redrive": "Redriving", "delete": "Deleting"}[p.Action]
 	if title == "" || r.Form.Has("message") == r.Form.Has("all") {
 		return statusErrorf(http.StatusBadRequest, "Select at least one message, then choose Redrive or Delete.")
@@ -171,6 +172,7 @@ func (p *repair) remove(ctx context.Context, conn broker.Conn, topic string, o d
 	if topic == "" {
 		return deadletter.Delete(ctx, conn, p.entity, o)
 	}
+	o.Strict = p.strict
 	o.AnySource = true // the user has confirmed each destination
 	return deadletter.Redrive(ctx, conn, p.entity, topic, o)
 }

@@ -34,8 +34,8 @@ type Route struct {
 	Group string
 	// Prepare, if not nil, adjusts the copy of m. After an error, m stays a dead letter.
 	Prepare func(m *broker.DeadLetteredMessage, c *Copy) error
-	// Fallback, if not nil, is the route through the topic, for credentials that may not send to Queue.
-	Fallback *Route
+	// Fallback, if not nil, returns the route through the topic, for credentials that may not send to Queue.
+	Fallback func(context.Context) (Route, error)
 }
 
 // Copy is a redriven message, with the name of its topic or queue.
@@ -54,7 +54,18 @@ func Direct(ctx context.Context) context.Context { return context.WithValue(ctx,
 // IsDirect reports whether ctx is a result of [Direct].
 func IsDirect(ctx context.Context) bool { return ctx.Value(directKey{}) != nil }
 
-// Unchecked returns the warning that the group of a redrive could not be looked up.
-func Unchecked(group string, cause error) error {
-	return broker.Errorf(broker.ErrUnauthorized, cause, "redrive to %s: can't check that the group exists and will get the messages", group)
+type strictKey struct{}
+
+// Strict returns a context in which [Unchecked] refuses.
+func Strict(ctx context.Context) context.Context { return context.WithValue(ctx, strictKey{}, true) }
+
+// Unchecked handles a group that can't be checked. cause should name the missing permission. In a
+// [Strict] context, Unchecked returns broker.ErrUnroutable. Otherwise it calls warn and returns nil,
+// because a role that may only publish has always been able to redrive.
+func Unchecked(ctx context.Context, warn func(error), group string, cause error) error {
+	if ctx.Value(strictKey{}) != nil {
+		return broker.Errorf(broker.ErrUnroutable, nil, "can't check that %s will get the copy: %v", group, cause)
+	}
+	warn(broker.Errorf(broker.ErrUnauthorized, cause, "redrive: can't check that %s will get the copies; --strict or Options.Strict leaves such messages", group))
+	return nil
 }

@@ -13,6 +13,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/fieldmaskpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/onceline/onceline/internal/filters/pubsubfilter"
 )
 
 // What the vendor documents and its own emulator doesn't enforce.
@@ -188,7 +190,7 @@ func TestFilter(t *testing.T) {
 		`attributes:k OR attributes:x`:   true,
 		`(attributes:x OR attributes:k) AND NOT (attributes:x)`: true,
 	} {
-		f, err := parseFilter(filter)
+		f, err := pubsubfilter.Parse(filter)
 		if err != nil {
 			t.Errorf("%s: %v", filter, err)
 		} else if got := f == nil || f(a); got != want {
@@ -209,7 +211,7 @@ func TestFilter(t *testing.T) {
 func FuzzFilter(f *testing.F) {
 	f.Add(`NOT (attributes:a AND hasPrefix(attributes."b", "\"x"))`)
 	f.Fuzz(func(t *testing.T, s string) {
-		if p, err := parseFilter(s); err == nil && p != nil {
+		if p, err := pubsubfilter.Parse(s); err == nil && p != nil {
 			p(map[string]string{"a": "b"})
 		}
 	})

@@ -11,6 +11,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/fieldmaskpb"
+
+	"github.com/onceline/onceline/internal/filters/pubsubfilter"
 )
 
 // CreateSubscription implements the Subscriber service.
@@ -41,7 +43,7 @@ func (s *Server) CreateSubscription(_ context.Context, r *pb.Subscription) (*pb.
 	if err := s.checkSubscriptionLocked(r); err != nil {
 		return nil, err
 	}
-	accepts, err := parseFilter(cfg.Filter)
+	accepts, err := pubsubfilter.Parse(cfg.Filter)
 	if err != nil {
 		return nil, invalid("The filter can't be parsed: %v", err)
 	}

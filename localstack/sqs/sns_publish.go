@@ -12,6 +12,8 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/onceline/onceline/internal/filters/snsfilter"
 )
 
 // notification is a message that is published to a topic.
@@ -130,9 +132,13 @@ func (sub *subscription) accepts(n *notification) bool {
 	case sub.filter == nil:
 		return true
 	case sub.filterBody:
-		return sub.filter.accepts(bodyProperties(n.body.s))
+		return sub.filter.Accepts(snsfilter.BodyProperties(n.body.s))
 	}
-	return sub.filter.accepts(attributeProperties(n.attrs))
+	p := snsfilter.Properties{}
+	for _, a := range n.attrs {
+		p.AddAttribute(a.name, a.kind, a.value)
+	}
+	return sub.filter.Accepts(p)
 }
 
 // sendTo reports whether the queue with this ARN stored the message.

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/onceline/onceline/internal/filters/snsfilter"
 )
 
 // subscription delivers a topic's messages to a queue. The server's lock guards
@@ -24,7 +26,7 @@ type subscriptionSettings struct {
 	raw           bool
 	filterBody    bool // FilterPolicyScope is MessageBody
 	filterPolicy  string
-	filter        filter
+	filter        snsfilter.Filter
 	redrivePolicy string
 	deadLetter    string // the ARN in redrivePolicy
 }
@@ -36,7 +38,7 @@ func (s subscriptionSettings) with(attrs map[string]string) (subscriptionSetting
 			return s, err
 		}
 	}
-	if s.filter.isNested() && !s.filterBody {
+	if s.filter.IsNested() && !s.filterBody {
 		return s, badParameter("Filter policy scope MessageAttributes does not support nested filter policy")
 	}
 	return s, nil
@@ -51,7 +53,7 @@ func (s *subscriptionSettings) set(name, value string) *apiError {
 		s.filterBody = value == "MessageBody"
 		valid = s.filterBody || value == "MessageAttributes"
 	case "FilterPolicy":
-		f, err := parseFilter(value)
+		f, err := snsfilter.Parse(value)
 		if err != nil {
 			return badParameter("FilterPolicy: %v", err)
 		}

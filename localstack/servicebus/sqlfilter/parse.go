@@ -1,4 +1,4 @@
-// Package sqlfilter is for the Service Bus emulator, not for applications. It
+// Package sqlfilter is for the Service Bus emulator and adapter, not for applications. It
 // evaluates the SQL filters and actions of subscription rules (SB-F-44). If
 // Microsoft doesn't document an operator for operands of different types, the
 // result here is SQL's UNKNOWN, and the filter doesn't match.

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -26,7 +27,10 @@ func (c *conn) RedriveRoute(ctx context.Context, m *broker.DeadLetteredMessage, 
 	}
 	exchange, _, _ := strings.Cut(topic, "/")
 	if isDenied(c.checkMayCopy(ctx, m.Source)) {
-		c.ReportWarning(broker.Errorf(broker.ErrUnauthorized, nil, "redrive to %s: without the write permission on amq.default, the copies go through %s, so the queue must still be bound to it", m.Source, topic))
+		cause := errors.New("AMQP can't show that the queue is still bound; grant the write permission on amq.default, so that the copy bypasses the exchange")
+		if err := redrive.Unchecked(ctx, c.ReportWarning, m.Source, cause); err != nil {
+			return r, err
+		}
 		if m.SourceTopic == "" { // the queue may belong to another topic, and all groups would skip an addressed copy
 			return r, nil
 		}

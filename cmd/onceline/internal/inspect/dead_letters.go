@@ -34,6 +34,7 @@ type DeadLetters struct {
 	Topic      string        // for Redrive
 	AnySource  bool          // for Redrive
 	AllGroups  bool          // for Redrive
+	Strict     bool          // for Redrive
 	Window     time.Duration // for Redrive
 	DryRun     bool          // for Redrive and Delete
 }
@@ -50,7 +51,7 @@ type deadLetterScan struct {
 
 	// These count the redriven messages that other groups may see.
 	addressed, unaddressed, beyondWindow int64
-	unroutable                           bool // a message stayed because its group can't be reached
+	groupGone                            bool // a message stayed because its group no longer exists
 }
 
 func (d *DeadLetters) beginScan(c broker.Conn, stdout, stderr io.Writer) *deadLetterScan {
@@ -162,15 +163,15 @@ const leftShown = 20
 // options returns the options of a redrive or a delete, which print the messages that stay.
 func (p *deadLetterScan) options(verb string) deadletter.Options {
 	shown := 0
-	return deadletter.Options{Filter: p.Filter, Limit: p.Limit, DryRun: p.DryRun, AnySource: p.AnySource, AllGroups: p.AllGroups,
+	return deadletter.Options{Filter: p.Filter, Limit: p.Limit, DryRun: p.DryRun, AnySource: p.AnySource, AllGroups: p.AllGroups, Strict: p.Strict,
 		Report: func(m *broker.DeadLetteredMessage, stays error) {
 			p.count(m)
-			p.unroutable = p.unroutable || errors.Is(stays, broker.ErrUnroutable)
+			p.groupGone = p.groupGone || errors.Is(stays, broker.ErrUnroutable) && errors.Is(stays, broker.ErrNotFound)
 			if id := shortLine(cmp.Or(m.ID, "(no ID)")); stays == nil && p.DryRun {
 				p.stdout.Printf("would %s %s: %s", verb, id, shortLine(m.Reason))
 			} else if stays != nil && shown < leftShown {
 				shown++
-				p.stderr.Printf("onceline: left %s: %s", id, shortLine(stays.Error()))
+				p.stderr.Printf("onceline: left %s: %s", id, cli.OneLine(stays.Error()))
 			}
 		},
 		Shared: func(m *broker.DeadLetteredMessage, addressed bool) {
@@ -188,7 +189,8 @@ func (p *deadLetterScan) options(verb string) deadletter.Options {
 // explainRedrive reports which other consumers see the redriven messages, and how to move the rest.
 func (p *deadLetterScan) explainRedrive(r deadletter.Result) {
 	if p.addressed > 0 {
-		p.stderr.Printf("onceline: other groups of %s skip the copies only if they use Consume of a release after v0.3.0", p.Topic)
+		p.stderr.Printf("onceline: other groups of %s skip the copies only if they use Consume of a release after v0.3.0; "+
+			"if another tool mirrors the topic under the same name, groups with other names skip them there too", p.Topic)
 	}
 	if p.unaddressed > 0 {
 		cli.Warn(p.stderr, "every group of %s gets %s", p.Topic, formatMessageCount(p.unaddressed))
@@ -199,7 +201,7 @@ func (p *deadLetterScan) explainRedrive(r deadletter.Result) {
 	if r.OtherSource > 0 {
 		p.stderr.Printf("onceline: run 'onceline dead-letters redrive' with each other topic as --topic, or with --source-topic NAME --any-source to move that topic's messages to %s", p.Topic)
 	}
-	if p.unroutable && !p.AllGroups {
+	if p.groupGone {
 		p.stderr.Printf("onceline: if the group was renamed, 'onceline dead-letters redrive --all-groups' publishes to every group of %s", p.Topic)
 	}
 }

@@ -1,4 +1,5 @@
-package pubsub
+// Package pubsubfilter evaluates the filters of Pub/Sub subscriptions, for the emulator and for redrives.
+package pubsubfilter
 
 import (
 	"errors"
@@ -10,11 +11,11 @@ import (
 // maxFilter is how long a filter may be, in bytes.
 const maxFilter = 256
 
-// parseFilter parses a subscription filter (PS-F-42): the terms
+// Parse parses a subscription filter (PS-F-42): the terms
 // attributes:NAME, attributes.NAME = "v", attributes.NAME != "v" and
 // hasPrefix(attributes.NAME, "v"), joined by AND or OR, negated by NOT or -, in
 // parentheses. For an empty filter it returns nil, which accepts all messages.
-func parseFilter(s string) (func(map[string]string) bool, error) {
+func Parse(s string) (func(map[string]string) bool, error) {
 	if strings.TrimSpace(s) == "" {
 		return nil, nil
 	}

@@ -1,4 +1,5 @@
-package sqs
+// Package snsfilter evaluates the filter policies of SNS subscriptions, for the emulator and for redrives.
+package snsfilter
 
 import (
 	"encoding/json"
@@ -20,9 +21,9 @@ const (
 
 var errTooComplex = errors.New("the policy is too complex")
 
-// filter is a subscription's filter policy with every $or expanded. It accepts a message
+// Filter is a subscription's filter policy with every $or expanded. It accepts a message
 // that meets all conditions of one alternative. A nil filter accepts every message.
-type filter [][]condition
+type Filter [][]condition
 
 // condition is one key of a filter policy. One of its rules must match.
 type condition struct {
@@ -33,8 +34,8 @@ type condition struct {
 // rule reports whether the values that a message has for a key match.
 type rule func(values []any) bool
 
-// parseFilter parses a filter policy. An empty policy gives a nil filter.
-func parseFilter(policy string) (filter, error) {
+// Parse parses a filter policy. An empty policy gives a nil filter.
+func Parse(policy string) (Filter, error) {
 	if policy == "" {
 		return nil, nil
 	}
@@ -67,11 +68,11 @@ func parseFilter(policy string) (filter, error) {
 }
 
 // parseFilterObject parses the object at path. All of its keys must match.
-func parseFilterObject(object map[string]any, path []string) (filter, error) {
+func parseFilterObject(object map[string]any, path []string) (Filter, error) {
 	if len(object) == 0 {
 		return nil, errors.New("empty objects are not allowed")
 	}
-	all := filter{nil}
+	all := Filter{nil}
 	for _, key := range slices.Sorted(maps.Keys(object)) {
 		part, err := parseFilterKey(key, object[key], path)
 		if err != nil {
@@ -80,7 +81,7 @@ func parseFilterObject(object map[string]any, path []string) (filter, error) {
 		if len(all)*len(part) > maxFilterCombinations {
 			return nil, errTooComplex
 		}
-		var product filter
+		var product Filter
 		for _, a := range all {
 			for _, b := range part {
 				product = append(product, slices.Concat(a, b))
@@ -91,7 +92,7 @@ func parseFilterObject(object map[string]any, path []string) (filter, error) {
 	return all, nil
 }
 
-func parseFilterKey(key string, value any, path []string) (filter, error) {
+func parseFilterKey(key string, value any, path []string) (Filter, error) {
 	c := condition{path: append(slices.Clip(path), key)}
 	items, isList := value.([]any)
 	switch nested, isObject := value.(map[string]any); {
@@ -102,7 +103,7 @@ func parseFilterKey(key string, value any, path []string) (filter, error) {
 	case len(items) == 0:
 		return nil, errors.New("empty arrays are not allowed")
 	case key == "$or" && len(items) > 1 && !slices.ContainsFunc(items, isRule):
-		var alternatives filter
+		var alternatives Filter
 		for _, item := range items {
 			f, err := parseFilterObject(item.(map[string]any), path)
 			if err != nil {
@@ -119,7 +120,7 @@ func parseFilterKey(key string, value any, path []string) (filter, error) {
 		}
 		c.rules = append(c.rules, r)
 	}
-	return filter{{c}}, nil
+	return Filter{{c}}, nil
 }
 
 var operators = []string{"anything-but", "cidr", "equals-ignore-case", "exists", "numeric", "prefix", "suffix", "wildcard"}
@@ -202,7 +203,10 @@ func parseAnythingBut(operand any) (func(any) bool, error) {
 		match, err := parseMatch(object)
 		return func(v any) bool { return !match(v) }, err
 	}
-	excluded := asList(operand)
+	excluded, isList := operand.([]any)
+	if !isList {
+		excluded = []any{operand}
+	}
 	if len(excluded) == 0 || slices.ContainsFunc(excluded, func(v any) bool { return !isStringOrNumber(v) }) {
 		return nil, errors.New("anything-but needs strings or numbers")
 	}
@@ -253,21 +257,21 @@ func parseNumeric(operand any) (func(any) bool, error) {
 	}, nil
 }
 
-// isNested reports whether f has nested keys, which are valid only in a filter
+// IsNested reports whether f has nested keys, which are valid only in a filter
 // on the message body.
-func (f filter) isNested() bool {
+func (f Filter) IsNested() bool {
 	return slices.ContainsFunc(slices.Concat(f...), func(c condition) bool { return len(c.path) > 1 })
 }
 
-// properties holds the values of a message that a filter can test. The keys of
+// Properties holds the values of a message that a filter can test. The keys of
 // nested values are joined with dots.
-type properties map[string][]any
+type Properties map[string][]any
 
-// accepts reports whether a message with the properties p passes the filter. A
+// Accepts reports whether a message with the properties p passes the filter. A
 // message without any property matches no policy, even one with "exists": false
 // (SQS-F-706).
-func (f filter) accepts(p properties) bool {
-	return len(p) > 0 && slices.ContainsFunc(f, func(conditions []condition) bool {
+func (f Filter) Accepts(p Properties) bool {
+	return f == nil || len(p) > 0 && slices.ContainsFunc(f, func(conditions []condition) bool {
 		return !slices.ContainsFunc(conditions, func(c condition) bool {
 			values := p[strings.Join(c.path, ".")]
 			return !slices.ContainsFunc(c.rules, func(r rule) bool { return r(values) })
@@ -276,7 +280,7 @@ func (f filter) accepts(p properties) bool {
 }
 
 // add adds the leaves of a JSON value. The items of an array share its key.
-func (p properties) add(key string, value any) {
+func (p Properties) add(key string, value any) {
 	switch value := value.(type) {
 	case map[string]any:
 		for name, v := range value {
@@ -291,34 +295,29 @@ func (p properties) add(key string, value any) {
 	}
 }
 
-// bodyProperties returns the properties of a JSON message body. It returns none
+// BodyProperties returns the properties of a JSON message body. It returns none
 // if body is not a JSON object.
-func bodyProperties(body string) properties {
+func BodyProperties(body string) Properties {
 	var doc map[string]any
 	_ = json.Unmarshal([]byte(body), &doc)
-	p := properties{}
+	p := Properties{}
 	for key, value := range doc {
 		p.add(key, value)
 	}
 	return p
 }
 
-// attributeProperties returns the properties of a message's attributes. It
-// ignores binary attributes.
-func attributeProperties(attrs []attribute) properties {
-	p := properties{}
-	for _, a := range attrs {
-		var items []any
-		switch {
-		case a.binary:
-		case a.kind == "String.Array" && json.Unmarshal([]byte(a.value), &items) == nil:
-			p.add(a.name, items)
-		case strings.HasPrefix(a.kind, "Number"):
-			n, _ := strconv.ParseFloat(a.value, 64) // attribute.check has validated the number
-			p.add(a.name, n)
-		default:
-			p.add(a.name, a.value)
-		}
+// AddAttribute adds a message attribute with the data type kind. It ignores a binary attribute.
+func (p Properties) AddAttribute(name, kind, value string) {
+	var items []any
+	switch {
+	case strings.HasPrefix(kind, "Binary"):
+	case kind == "String.Array" && json.Unmarshal([]byte(value), &items) == nil:
+		p.add(name, items)
+	case strings.HasPrefix(kind, "Number"):
+		n, _ := strconv.ParseFloat(value, 64) // SNS refuses a message with an invalid number
+		p.add(name, n)
+	default:
+		p.add(name, value)
 	}
-	return p
 }
