@@ -80,7 +80,7 @@ func heldMessagesMakeScanIncomplete(s *inspected) {
 
 func overlappingScansMissNothingSilently(s *inspected) {
 	want := s.fail(100)
-	other := s.dial("guest")
+	other := s.dial("writer") // without the configure permission, it ignores the lock
 	for _, removes := range []bool{false, true} {
 		seen := map[string]bool{}
 		err := broker.ScanDeadLetters(s.Context(), s.conn, s.dead, broker.DeadLetterScan{Removes: removes, Visit: func(batch []broker.DeadLetteredMessage, _ []bool) error {
@@ -99,6 +99,28 @@ func overlappingScansMissNothingSilently(s *inspected) {
 			s.Errorf("the outer scan visited %d messages: %v", len(seen), err)
 		}
 		s.wantDead(want)
+	}
+}
+
+func secondScanTakesNothing(s *inspected) {
+	s.fail(20)
+	var once sync.Once
+	_, err := s.scan(s.conn, func(*broker.DeadLetteredMessage) bool {
+		once.Do(func() {
+			for _, c := range []broker.Conn{s.conn, s.dial("guest")} {
+				got, err := s.scan(c, nil)
+				if at.WantErr(s, err, broker.ErrIncomplete); len(got) > 0 {
+					s.Errorf("the second scan took %d messages", len(got))
+				}
+			}
+		})
+		return false
+	})
+	must(s, err)
+	for i, d := range s.settleAll(s.dead, broker.Ack, 20) {
+		if d.ID != fmt.Sprint("m", i) {
+			s.Fatalf("message %d is %s", i, d.ID)
+		}
 	}
 }
 
@@ -191,6 +213,40 @@ func fullQueueLosesNothing(s *inspected) {
 	if r, err := deadletter.Redrive(s.Context(), s.conn, s.dead, s.from.Topic, deadletter.Options{}); err != nil || r.Done != 100 {
 		s.Errorf("the redrive returned %+v: %v", r, err)
 	}
+}
+
+func queueFullByPolicyLosesNothing(s *inspected) {
+	s.dead = broker.Entity{Subscription: "capped"}
+	raw := s.raw()
+	declareQueue(s, raw, "capped", amqp.Table{"x-queue-type": "quorum"})
+	s.publish("/capped", at.Messages(100, "m")...)
+	for range 4 { // more than the delivery limit
+		if got := s.list(); len(got) != 100 {
+			s.Fatalf("listed %d messages", len(got))
+		}
+	}
+
+	// Held messages don't count towards the limit, so this takes the queue far over it.
+	for i := range 50 {
+		d, _, err := raw.Get("capped", false)
+		if must(s, err); d.MessageId != fmt.Sprint("m", i) {
+			s.Fatalf("message %d is %s", i, d.MessageId)
+		}
+	}
+	s.publish("/capped", at.Messages(50, "n")...)
+	must(s, raw.Close())
+	s.awaitWaiting(s.dead, 150)
+	for _, want := range []error{broker.ErrBusy, broker.ErrUnsupported, broker.ErrUnsupported, broker.ErrUnsupported} {
+		if !s.copies() {
+			want = nil
+		}
+		_, err := s.scan(s.dial("guest"), nil)
+		at.WantErr(s, err, want)
+	}
+	if r, err := deadletter.Redrive(s.Context(), s.conn, s.dead, s.from.Topic, deadletter.Options{}); err != nil || r.Done != 150 {
+		s.Errorf("the redrive returned %+v: %v", r, err)
+	}
+	s.wantDead(nil)
 }
 
 // Another client's message has no ID. It is dead-lettered by the adapter, and then by the broker.

@@ -29,6 +29,7 @@ import (
 
 // inspected is a broker on which a policy gives the queues "limited.*" a delivery limit of 2,
 // the user "reader" has only the read permission, and "operator" may also write to those names.
+// The queue "capped" has that delivery limit too, and rejects publishes beyond 99 messages.
 type inspected struct {
 	*testing.T
 	kind       Kind
@@ -58,10 +59,12 @@ var inspectionCases = []inspectionCase{
 	{"policy overrides no limit", []Kind{Quorum}, policyOverridesNoLimit},
 	{"broker's own dead letters", queueKinds, brokerDeadLettersKeepTheirHistory},
 	{"full queue", []Kind{Quorum}, fullQueueLosesNothing},
+	{"full by a policy", []Kind{Quorum}, queueFullByPolicyLosesNothing},
 	{"redrive keeps the routing key", queueKinds, redriveKeepsRoutingKey},
 	{"redrive without the default exchange", []Kind{Classic}, redriveFallsBackToTheExchange},
 	{"held messages", queueKinds, heldMessagesMakeScanIncomplete},
 	{"overlapping scans", queueKinds, overlappingScansMissNothingSilently},
+	{"second scan", queueKinds, secondScanTakesNothing},
 	{"priorities", queueKinds, prioritiesAreVisitedOnce},
 	{"delayed nacks", queueKinds, backlogCountsDelayedNacks},
 	{"auto-delete queue", []Kind{Classic}, scanKeepsAutoDeleteQueue},
@@ -92,12 +95,16 @@ func TestInspection(t *testing.T) {
 			eachInspectionCase(t, func(t *testing.T, kind Kind, test func(*inspected)) {
 				rabbittest.Run(t, func(t *testing.T, v *rabbittest.Virtual) {
 					must(t, v.SetPermissions("reader", emulator.Permissions{Read: ".*"}))
+					must(t, v.SetPermissions("writer", emulator.Permissions{Read: ".*", Write: ".*"}))
 					must(t, v.SetPermissions("operator", emulator.Permissions{Read: ".*", Write: "^limited"}))
 					test(&inspected{T: t, kind: kind, old: release == emulator.V3 && kind != Stream, address: "localhost", connect: v.Connect, virtual: v})
 				}, emulator.WithRelease(release),
-					emulator.WithUsers(emulator.User{Name: "guest", Password: "guest"}, emulator.User{Name: "reader", Password: "guest"}, emulator.User{Name: "operator", Password: "guest"}),
+					emulator.WithUsers(emulator.User{Name: "guest", Password: "guest"}, emulator.User{Name: "reader", Password: "guest"},
+						emulator.User{Name: "writer", Password: "guest"}, emulator.User{Name: "operator", Password: "guest"}),
 					emulator.WithPolicies(emulator.Policy{VHost: "/", Pattern: regexp.MustCompile("^limited"), ApplyTo: "queues",
-						Definition: wire.Table{{Name: "delivery-limit", Value: int64(2)}}}))
+						Definition: wire.Table{{Name: "delivery-limit", Value: int64(2)}}},
+						emulator.Policy{VHost: "/", Pattern: regexp.MustCompile("^capped$"), ApplyTo: "queues",
+							Definition: wire.Table{{Name: "delivery-limit", Value: int64(2)}, {Name: "max-length", Value: int64(99)}, {Name: "overflow", Value: "reject-publish"}}}))
 			})
 		})
 	}
@@ -105,8 +112,9 @@ func TestInspection(t *testing.T) {
 
 func TestRealInspection(t *testing.T) {
 	type object = map[string]any
-	definitions := definitionsFile(t, map[string]emulator.Permissions{"reader": {Read: ".*"}, "operator": {Read: ".*", Write: "^limited"}},
-		object{"vhost": "/", "name": "limited", "pattern": "^limited", "apply-to": "queues", "definition": object{"delivery-limit": 2}})
+	definitions := definitionsFile(t, map[string]emulator.Permissions{"reader": {Read: ".*"}, "writer": {Read: ".*", Write: ".*"}, "operator": {Read: ".*", Write: "^limited"}},
+		object{"vhost": "/", "name": "limited", "pattern": "^limited", "apply-to": "queues", "definition": object{"delivery-limit": 2}},
+		object{"vhost": "/", "name": "capped", "pattern": "^capped$", "apply-to": "queues", "definition": object{"delivery-limit": 2, "max-length": 99, "overflow": "reject-publish"}})
 	for name, options := range map[string][]servers.RabbitMQServerOption{"installed": {definitions}, "4.2.5": {definitions, servers.RabbitMQRelease("4.2.5")}} {
 		t.Run(name, func(t *testing.T) {
 			node := rabbittest.Start(t, options...)

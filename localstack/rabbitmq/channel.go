@@ -27,9 +27,10 @@ type channel struct {
 	lastQueue string
 	replies   *queue // direct reply-to queue
 
-	publish  publish
-	confirms confirms
-	tx       *transaction
+	publish   publish
+	confirms  confirms
+	tx        *transaction
+	enqueuers map[*queue]int // each limited quorum queue's overflows at the channel's first publish to it
 
 	muted         bool         // a fault is dropping responses
 	held          bool         // a fault is delaying the channel's requests

@@ -58,7 +58,7 @@ func (q *queue) forward(f forwarding) {
 		switch {
 		case slices.Contains(f.accepted, to):
 		case f.m.isDeadLetterCycle(to): // RabbitMQ drops a message that cycles without a rejection
-		case to.enqueue(f.m, true):
+		case to.enqueue(f.m, nil, true):
 			f.accepted = append(f.accepted, to)
 		default:
 			done = false

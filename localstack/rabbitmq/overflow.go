@@ -10,12 +10,12 @@ func (q *queue) exceedsLimits(n int, b int64) bool {
 // message that would exceed its limit. A quorum queue starts rejecting only
 // after it has exceeded the limit, and continues until it is down to 80% of the
 // limit. It can therefore briefly hold more than the limit (RMQ-F-27).
-func (q *queue) refuses(m *message) bool {
-	if q.overflow == dropHead {
+func (q *queue) refuses(m *message, from *channel) bool {
+	if q.overflow == dropHead || q.maxLength < 0 && q.maxBytes < 0 {
 		return false
 	}
 	if q.quorum {
-		return q.full
+		return q.blocks(from)
 	}
 	if !q.exceedsLimits(q.count+1, q.bytes+m.size()) {
 		return false
@@ -26,13 +26,32 @@ func (q *queue) refuses(m *message) bool {
 	return true
 }
 
+// blocks reports whether a quorum queue rejects the publishes of ch. It blocks only
+// the channels that had published to it when it was last over its limit (RMQ-F-27).
+func (q *queue) blocks(ch *channel) bool {
+	if ch == nil {
+		return q.full
+	}
+	if _, known := ch.enqueuers[q]; !known {
+		if ch.enqueuers == nil {
+			ch.enqueuers = map[*queue]int{}
+		}
+		ch.enqueuers[q] = q.overflows
+		q.enforceLimits()
+	}
+	return q.full && ch.enqueuers[q] < q.overflows
+}
+
 // enforceLimits brings the queue back to its limit after a message was added.
 func (q *queue) enforceLimits() {
 	if q.maxLength < 0 && q.maxBytes < 0 || q.deleted {
 		return
 	}
 	if q.overflow != dropHead {
-		q.full = q.quorum && (q.full || q.exceedsLimits(q.count, q.bytes))
+		if q.quorum && q.exceedsLimits(q.count, q.bytes) {
+			q.full = true
+			q.overflows++
+		}
 		return
 	}
 	for q.count > 0 && q.exceedsLimits(q.count, q.bytes) {

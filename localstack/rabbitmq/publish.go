@@ -203,7 +203,7 @@ func (ch *channel) route(m *message, x *exchange, mandatory, confirmed bool) boo
 	}
 	ok := true
 	for _, q := range queues {
-		ok = q.enqueue(m, confirmed) && ok
+		ok = q.enqueue(m, ch, confirmed) && ok
 	}
 	return ok
 }
@@ -219,13 +219,14 @@ func (ch *channel) returnMessage(m *message) {
 }
 
 // enqueue adds a message. It returns false if the queue is full and rejects it.
-func (q *queue) enqueue(m *message, confirmed bool) bool {
+// from is nil for a dead-lettered message.
+func (q *queue) enqueue(m *message, from *channel, confirmed bool) bool {
 	if q.stream {
 		q.log.Append(encodeRecord(q, m))
 		q.deliverReady()
 		return true
 	}
-	if q.refuses(m) {
+	if q.refuses(m, from) {
 		return false
 	}
 	it := item{message: m, expires: q.expiresAt(m), confirmed: confirmed}

@@ -28,13 +28,14 @@ type queue struct {
 	reply   bool // a direct reply-to queue
 	deleted bool
 
-	levels  []deque[item] // the ready messages of each priority, lowest first
-	filled  uint64        // a bit for each level that isn't empty
-	returns deque[item]   // a quorum queue's requeued messages, delivered first (RMQ-F-19)
-	count   int           // number of ready messages
-	bytes   int64         // total body size of the ready messages
-	seq     uint64
-	full    bool // a quorum queue is rejecting publishes
+	levels    []deque[item] // the ready messages of each priority, lowest first
+	filled    uint64        // a bit for each level that isn't empty
+	returns   deque[item]   // a quorum queue's requeued messages, delivered first (RMQ-F-19)
+	count     int           // number of ready messages
+	bytes     int64         // total body size of the ready messages
+	seq       uint64
+	full      bool // a quorum queue is rejecting publishes
+	overflows int  // how often a quorum queue was found over its limit
 
 	consumers []*consumer // by descending priority, then in round-robin order
 	active    *consumer   // the single active consumer

@@ -35,6 +35,7 @@ type conn struct {
 
 	retry  sync.Map // names of the retry queues that were declared
 	found  sync.Map // queue name to its *declaration; nil if it can't be looked up
+	scans  sync.Map // names of the queues that are being scanned
 	warned sync.Map // keys of the warnings that were reported
 
 	retrySearches sync.Map // subscription to its last retrySearch

@@ -102,8 +102,12 @@ type scanCopies struct {
 // copyToEnd publishes copies of messages to the end of their queue, and returns the delivery
 // tags of the originals whose copies are confirmed.
 func (s *queueScan) copyToEnd(ctx context.Context, originals []*amqp.Delivery) (tags []uint64, err error) {
+	// A full queue blocks its known channels until it is down to 80 % of its limit. A new channel
+	// can use the room that the held originals have left (RMQ-F-27).
+	sender := newSender(s.c.publish, "copies", s.c.MaxInFlight, func(context.Context) error { return nil })
+	defer sender.shutdown(ctx)
 	copies := &scanCopies{originals: originals, to: destination{key: s.entity.Subscription, single: true},
-		mark: s.id + " " + driver.FormatTime(time.Now()), sender: s.c.copier(destination{})}
+		mark: s.id + " " + driver.FormatTime(time.Now()), sender: sender}
 	var f flight
 	f.reset(copies, len(originals))
 	f.strict = true
@@ -113,7 +117,8 @@ func (s *queueScan) copyToEnd(ctx context.Context, originals []*amqp.Delivery) (
 			tags = append(tags, d.DeliveryTag)
 		} else if err == nil {
 			kind, cause := f.copyError(i)
-			err = broker.Errorf(kind, cause, "the copy of %q is not confirmed, so the message is requeued, which may count towards the queue's delivery limit; if a policy limits the queue's length, raise that limit before you try again", d.MessageId)
+			s.nacked = f.states[i] == nacked
+			err = broker.Errorf(kind, cause, "the copy of %q is not confirmed, so the message is requeued, which may change the order and count towards the queue's delivery limit; if a policy limits the queue's length, raise that limit before you try again", d.MessageId)
 		}
 	}
 	return tags, err

@@ -76,6 +76,7 @@ type queueScan struct {
 	// not keep the order.
 	requeues []heldDelivery
 	stopped  error  // why no more messages are visited
+	nacked   bool   // the queue refused a copy
 	priority bool   // a message had a priority
 	missed   string // why messages may have been missed
 }
@@ -122,22 +123,32 @@ func (c *conn) scanQueue(ctx context.Context, e broker.Entity, scan broker.DeadL
 			return "", broker.Errorf(broker.ErrUnsupported, nil, "the queue's x-delivery-limit is 0, so a crash during a scan would drop messages; use a dead-letter queue with a higher limit")
 		}
 	}
-	mayRefresh := false
+	unlock := c.lockScans(ctx, e.Subscription)
+	if unlock == nil {
+		return "another scan is in progress; try again when it has ended", context.Cause(ctx)
+	}
+	defer unlock()
+	mayRefresh, takesAll := false, scan.Removes && redrive.RemovalOf(ctx).All
 	if template.quorum {
 		session, err := c.consume.session(ctx)
 		if err != nil {
 			return "", err
 		}
 		template.copies = !session.atLeast("4.3")
-		if template.copies {
-			takesAll := scan.Removes && redrive.RemovalOf(ctx).All
-			if err := c.checkMayCopy(ctx, e.Subscription); err != nil {
-				return "", err
-			} else if err := c.checkRoomForCopies(ctx, e.Subscription, d); err != nil && !takesAll {
-				return "", err
-			}
-		}
 		mayRefresh = (scan.Removes || !template.copies) && !d.hasLengthLimit()
+	}
+	if template.copies {
+		if err := c.checkMayCopy(ctx, e.Subscription); err != nil {
+			return "", err
+		}
+		q, err := c.stat(ctx, e.Subscription)
+		if err == nil {
+			err = c.checkRoomForCopies(ctx, q, d, takesAll)
+		}
+		if err != nil {
+			return "", err
+		}
+		mayRefresh = mayRefresh && !c.isMarkedFull(ctx, q, false)
 	}
 	delayed, err := c.countDelayed(ctx, e.Subscription)
 	if err != nil {
@@ -145,9 +156,13 @@ func (c *conn) scanQueue(ctx context.Context, e broker.Entity, scan broker.DeadL
 	}
 	s := template
 	s.mayRefresh = mayRefresh
-	if err = s.run(ctx); err == nil && s.refreshes {
+	// If a full queue refuses the refresh, a pass that needs no copies can still run.
+	if err = s.run(ctx); s.refreshes && (err == nil || s.nacked && (takesAll || !template.copies)) {
 		s = template
 		err = s.run(ctx)
+	}
+	if s.nacked {
+		err = errors.Join(err, c.markFull(ctx, e.Subscription, takesAll))
 	}
 	if delayed > 0 {
 		s.missed = fmt.Sprintf("%d messages wait in its retry queues", delayed)
@@ -157,20 +172,6 @@ func (c *conn) scanQueue(ctx context.Context, e broker.Entity, scan broker.DeadL
 
 func (d *declaration) hasLengthLimit() bool {
 	return d != nil && (d.args[argMaxLength] != nil || d.args[argMaxBytes] != nil)
-}
-
-// checkRoomForCopies returns an error if the queue may refuse a scan's copies. Each refusal would
-// count a delivery of the originals. A full queue refuses messages until it is below 80 % of its limit.
-func (c *conn) checkRoomForCopies(ctx context.Context, queue string, d *declaration) error {
-	if !d.hasLengthLimit() || d.args[argOverflow] != "reject-publish" {
-		return nil
-	}
-	q, err := c.stat(ctx, queue)
-	if limit, _ := integer(d.args[argMaxLength]); err != nil || q.Messages == 0 || d.args[argMaxBytes] == nil && q.Messages < limit*4/5 {
-		return err
-	}
-	return broker.Errorf(broker.ErrUnsupported, nil, "the queue may be at its length limit, and before RabbitMQ 4.3 a scan would then spend deliveries; "+
-		"redrive or delete all its messages, without a filter or a dry run, or bridge them to a queue without a limit")
 }
 
 // checkMayCopy checks that the node accepts a publish to the queue, by publishing in a
