@@ -34,7 +34,9 @@ redrive repeats that command, without filters, until no message has arrived for 
 that is dead-lettered again meanwhile is left there. If the broker can't list the messages safely,
 redrive receives them, and can't check in which topic they failed.
 
-Messages of other topics stay, unless the broker shows that --topic doesn't use the dead-letter topic.
+If --topic shares the dead-letter topic with other topics, their messages stay and are reported.
+Otherwise every message is moved, whichever topic it failed in. If a message's group is gone or its
+topic is unknown, every group of --topic gets it.
 
 Exit codes: 0 every message was moved, or --count was reached; 1 a message was refused, was
 dead-lettered again, or belongs to another topic; 2 a wrong command line; 3 the broker is

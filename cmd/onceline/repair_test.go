@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/conformance/report"
 	"github.com/onceline/onceline/localstack"
 )
@@ -45,7 +46,7 @@ func TestRedriveWarnsOfMessagesOlderThanTheWindow(t *testing.T) {
 }
 
 func TestDeprecatedRedriveOnRabbitMQ(t *testing.T) {
-	t.Parallel()
+	t.Setenv("TMPDIR", t.TempDir()) // the command records the messages that it leaves
 	stack, err := localstack.Start(t.Context(), "rabbitmq")
 	if err != nil {
 		t.Fatal(err)
@@ -63,4 +64,29 @@ func TestDeprecatedRedriveOnRabbitMQ(t *testing.T) {
 	s.run(0, "", "pub --url URL --topic parked --id-prefix p x y")
 	s.run(0, "", "redrive --url URL --subscription parked/held --topic orders --count 2 --wait 1m", "moved 2 of 2", "without checking")
 	s.wantIDs(readOrders+" --count 3 --wait 1m", "a p-1 p-2")
+
+	// A received dead letter shows its group but not its topic. It must still go to --topic.
+	s.run(0, "", "bridge --from URL --subscription dead/dead-letters --to URL --topic parked --count 1 --copies")
+	s.run(0, "", "redrive --url URL --subscription parked/held --topic orders --count 1 --wait 1m", "every group of orders gets 1 message")
+	s.wantIDs(readOrders+" --count 1 --wait 1m", "r")
+}
+
+func TestDeprecatedRedriveReachesARenamedGroup(t *testing.T) {
+	t.Parallel()
+	inMemory(t, func(s shell) {
+		s.deadLetter("orders", "bad", "a")
+		const renamed = "sub --url URL --topic orders --group invoicing --dead-letter dead --ensure"
+		s.run(0, "", renamed)
+		c, err := broker.Open(s.Context(), s.url)
+		if err != nil {
+			s.Fatal(err)
+		}
+		defer c.Close(s.Context())
+		if err := c.Delete(s.Context(), broker.Entity{Topic: "orders", Group: "billing"}); err != nil {
+			s.Fatal(err)
+		}
+		s.run(report.ExitDifference, "", redriveDead, "no longer exists", "--all-groups")
+		s.run(0, "", "redrive --url URL --dead-letter dead --topic orders", "moved 1 of 1", "every group of orders")
+		s.wantIDs(renamed, "a")
+	})
 }

@@ -3,6 +3,8 @@ package programs
 import (
 	"strings"
 	"testing"
+
+	"github.com/onceline/onceline/broker"
 )
 
 func TestGroupAndRedriveCommands(t *testing.T) {
@@ -35,4 +37,23 @@ func TestSchemaCommand(t *testing.T) {
 		t.Errorf("the migrations after version 1 are %s", sql)
 	}
 	onceline(t, 2, "", "schema oracle")
+}
+
+// These brokers don't report which topics use a dead-letter topic.
+func TestRedriveCommandMovesToAnotherTopic(t *testing.T) {
+	for _, name := range []string{"kafka", "rabbitmq"} {
+		t.Run(name, func(t *testing.T) {
+			w := start(t, name)
+			orders, retry := broker.Entity{Topic: "orders", Group: "billing", DeadLetter: "dead"}, broker.Entity{Topic: "retry", Group: "slow"}
+			check(t, w.conn.Ensure(w.ctx, orders))
+			check(t, w.conn.Ensure(w.ctx, retry))
+			w.publish(orders, broker.Message{ID: "a"})
+			sub := "sub --json --count 1 --wait 1m --url " + w.url
+			onceline(t, 0, "", sub+" --topic orders --group billing --dead-letter dead --ensure --settle dead-letter")
+			onceline(t, 0, "", "redrive --dead-letter dead --topic retry --count 1 --wait 1m --url "+w.url)
+			if !t.Failed() {
+				expectJSON(t, onceline(t, 0, "", sub+" --topic retry --group slow"), `{"id": "a"}`)
+			}
+		})
+	}
 }

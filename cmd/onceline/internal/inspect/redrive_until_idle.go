@@ -6,8 +6,6 @@ import (
 	"errors"
 	"io"
 	"math"
-	"regexp"
-	"strings"
 	"time"
 
 	"github.com/onceline/onceline/bridge"
@@ -32,13 +30,16 @@ type UntilIdle struct {
 
 // Run moves the messages, and prints the totals.
 func (u *UntilIdle) Run(ctx context.Context, c broker.Conn, stdout, stderr io.Writer) error {
-	u.Window, u.AnySource = DefaultWindow, u.isUnrelatedTopic(ctx, c)
-	source := &fallbackConn{Conn: c, flags: u, stderr: stderr}
+	u.Window = DefaultWindow
+	reported := u.usesDeadLetterTopic(ctx, c)
+	source := &fallbackConn{Conn: c, flags: u}
 	p := u.beginScan(observedConn{source, u.complete}, stdout, stderr)
+	source.stderr = p.stderr
 	var moved, failedAgain int64
 	copies := map[[2]string]bool{} // the ID and Copy of each selected message's copy
 	r, err := p.remove("redrive", "moved", func(o deadletter.Options) (total deadletter.Result, err error) {
 		var selected int64
+		recorded := reported
 		o.Filter.Match = func(m *broker.DeadLetteredMessage) bool {
 			if copies[[2]string{m.ID, m.Copy}] || copies[[2]string{"", m.Copy}] {
 				failedAgain++
@@ -49,11 +50,17 @@ func (u *UntilIdle) Run(ctx context.Context, c broker.Conn, stdout, stderr io.Wr
 			if u.AnySource || !u.isOfOtherTopic(m) {
 				selected++
 				copies[[2]string{m.ID, bridge.ResubmitCopy(&m.Message) + redrive.FailureSuffix(m)}] = true
+			} else if !recorded { // the message may have arrived after the listing
+				u.recordLeft(m)
+				recorded = true
 			}
 			return true
 		}
 		for first := true; ; first = false {
-			failedAgain = 0
+			if moved == 0 && !reported {
+				u.AnySource = u.movesOtherTopics(ctx, c, p.stderr)
+			}
+			failedAgain, o.AnySource = 0, u.AnySource
 			total, err = deadletter.Redrive(ctx, p.conn, u.From, u.Topic, o)
 			last := !first && total.Done == 0 || total.Refused+total.OtherSource > 0 || source.received
 			total.Scanned, total.Done = total.Scanned+moved-failedAgain, total.Done+moved
@@ -86,38 +93,12 @@ func (u *UntilIdle) complete(m *broker.DeadLetteredMessage) {
 	}
 }
 
-var resourcePrefix = regexp.MustCompile(`^(arn:.*:|https?://.*/|projects/.*/topics/)`)
-
-func (u *UntilIdle) isOfOtherTopic(m *broker.DeadLetteredMessage) bool {
-	name := strings.TrimSuffix(resourcePrefix.ReplaceAllString(u.Topic, ""), ".fifo")
-	return m.SourceTopic != "" && m.SourceTopic != u.Topic && strings.TrimSuffix(m.SourceTopic, ".fifo") != name
-}
-
-// isUnrelatedTopic reports whether the broker shows that only other topics use the dead-letter
-// topic. The command can then only mean to move their messages to u.Topic.
-func (u *UntilIdle) isUnrelatedTopic(ctx context.Context, c broker.Conn) bool {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-	groups, _ := broker.ListGroups(ctx, c)
-	var listed, usedByOthers bool
-	for _, e := range groups {
-		uses := e.DeadLetter != "" && e.DeadLetter == u.From.Topic
-		if uses && e.Topic == u.Topic {
-			return false
-		}
-		listed, usedByOthers = listed || e.Topic == u.Topic, usedByOthers || uses
-	}
-	unrelated := listed && usedByOthers
-	return unrelated && deadletter.List(ctx, c, u.From, deadletter.Filter{}, func(m broker.DeadLetteredMessage) bool {
-		unrelated = m.SourceTopic != u.Topic // a consumer can choose a dead-letter topic that the broker doesn't record
-		return unrelated
-	}) == nil && unrelated
-}
-
-// fallbackConn receives the dead letters if the broker refuses to scan them.
+// fallbackConn continues in the cases that the released command handled and deadletter.Redrive
+// refuses. For example, it receives the dead letters if the broker refuses to scan them.
 type fallbackConn struct {
 	broker.Conn
 	broker.Inspector
+	router   redrive.Router
 	flags    *UntilIdle
 	stderr   io.Writer
 	received bool
@@ -127,8 +108,31 @@ func (c *fallbackConn) As(target any) bool {
 	ok := c.Conn.As(target)
 	if i, is := target.(*broker.Inspector); ok && is {
 		c.Inspector, *i = *i, c
+	} else if r, is := target.(*redrive.Router); ok && is {
+		c.router, *r = *r, c
 	}
 	return ok
+}
+
+// RedriveRoute publishes to all groups of the topic if m's group is gone, or may belong to another topic.
+func (c *fallbackConn) RedriveRoute(ctx context.Context, m *broker.DeadLetteredMessage, topic string) (redrive.Route, error) {
+	if m.SourceTopic != "" {
+		if r, err := c.router.RedriveRoute(ctx, m, topic); !errors.Is(err, broker.ErrNotFound) {
+			return r, err
+		}
+	}
+	return c.router.RedriveRoute(ctx, &broker.DeadLetteredMessage{}, topic)
+}
+
+// OpenPublisher returns a publisher that waits for a busy or unavailable broker.
+func (c *fallbackConn) OpenPublisher(ctx context.Context, topic string, opts ...broker.PublisherOption) (broker.Publisher, error) {
+	p, err := c.Conn.OpenPublisher(ctx, topic, opts...)
+	if err != nil {
+		return nil, err
+	}
+	const patience = 2 * time.Minute
+	return broker.Retry(p, broker.RetryPolicy{Elapsed: patience, PerTry: patience, EventTime: true, AllowCopies: true,
+		ErrorHook: func(err error) { cli.Warn(c.stderr, "%v", err) }}), nil
 }
 
 func (c *fallbackConn) ScanDeadLetters(ctx context.Context, e broker.Entity, scan broker.DeadLetterScan) error {

@@ -1,0 +1,73 @@
+package inspect
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/cmd/onceline/internal/cli"
+	"github.com/onceline/onceline/deadletter"
+	"github.com/onceline/onceline/internal/redrive"
+)
+
+// The deprecated "onceline redrive" moves the messages of other topics unless --topic shares the
+// dead-letter topic with them. Some brokers can't report that. After a run has moved the messages of
+// --topic, its repetition would then look like a request to move the rest. So a run that leaves
+// messages records one of them in an empty temporary file.
+
+var resourcePrefix = regexp.MustCompile(`^(arn:.*:|https?://.*/|projects/.*/topics/)`)
+
+func (u *UntilIdle) isOfOtherTopic(m *broker.DeadLetteredMessage) bool {
+	name := strings.TrimSuffix(resourcePrefix.ReplaceAllString(u.Topic, ""), ".fifo")
+	return m.SourceTopic != "" && m.SourceTopic != u.Topic && strings.TrimSuffix(m.SourceTopic, ".fifo") != name
+}
+
+// usesDeadLetterTopic reports whether the broker lists a group of u.Topic that dead-letters to u.From.
+func (u *UntilIdle) usesDeadLetterTopic(ctx context.Context, c broker.Conn) bool {
+	return slices.ContainsFunc(GroupsOf(ctx, c, u.Topic), func(e broker.Entity) bool { return e.DeadLetter != "" && e.DeadLetter == u.From.Topic })
+}
+
+// movesOtherTopics reports whether u.From holds messages of other topics, none of u.Topic, and none
+// that an earlier run has left. If so, it warns.
+func (u *UntilIdle) movesOtherTopics(ctx context.Context, c broker.Conn, stderr io.Writer) bool {
+	var shared bool
+	var other *broker.DeadLetteredMessage
+	_ = deadletter.List(ctx, c, u.From, deadletter.Filter{}, func(m broker.DeadLetteredMessage) bool { // the redrive reports the error
+		if u.isOfOtherTopic(&m) {
+			_, err := os.Lstat(u.leftFile(&m))
+			shared, other = shared || err == nil, &m
+		} else if m.SourceTopic != "" {
+			shared = true
+		}
+		return !shared || other == nil
+	})
+	switch {
+	case other == nil:
+		return false
+	case shared:
+		u.recordLeft(other)
+		cli.Warn(stderr, "don't repeat this command on another machine or days later: it may then move the dead letters of other topics to %s", u.Topic)
+		return false
+	}
+	cli.Warn(stderr, "messages that failed in %s are moved to %s", shortLine(other.SourceTopic), u.Topic)
+	return cli.OfferInterrupt(ctx, stderr)
+}
+
+func (u *UntilIdle) leftFile(m *broker.DeadLetteredMessage) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %s %q", u.Topic, redrive.FailureSuffix(m), m.Body))
+	return filepath.Join(os.TempDir(), fmt.Sprintf("onceline-redrive-left-%x", sum[:12]))
+}
+
+// recordLeft ignores errors, because the command must also work on a read-only file system.
+func (u *UntilIdle) recordLeft(m *broker.DeadLetteredMessage) {
+	if f, err := os.OpenFile(u.leftFile(m), os.O_CREATE|os.O_EXCL, 0o600); err == nil {
+		_ = f.Close()
+	}
+}
