@@ -29,7 +29,7 @@ const (
 	// suspectFor is how long keys are published separately after a Publish got no response.
 	suspectFor = time.Minute
 	// maxCalls is the maximum number of Publish calls into which a wave is split.
-	maxCalls = minBatch
+	maxCalls = maxBatch
 	// lateRowBytes is added to the size of each late row, so that the limit also applies to empty
 	// messages.
 	lateRowBytes = 1 << 10
@@ -37,7 +37,6 @@ const (
 
 // lateTurns describes the turns of a relayRun that have ended before their Publish.
 type lateTurns struct {
-	count int
 	bytes int // the size of their messages
 	// untried has the time at which each began that has rows on their first attempt.
 	untried      map[*turn]time.Time
@@ -90,7 +89,7 @@ func (x *relayRun) mayBegin() bool {
 		x.wakeAfter(pause)
 		return false
 	}
-	return unanswered < o.Workers && late.count < 4*o.Workers
+	return unanswered < o.Workers
 }
 
 // suspect reports whether some of the topic's keys may get no response.
@@ -105,10 +104,11 @@ func (t *turn) mayEndEarly() bool { return t.run != nil && t.r.hub != nil && t.r
 
 // publishConcurrently publishes the wave, and records the receipts that arrive while the turn can
 // wait. A Publish returns only when all its receipts are known. So if some keys may get no
-// response, each key gets its own call.
+// response, each key gets its own call. A retry counts as such a key, because its earlier attempt
+// may have been another process's.
 func (t *turn) publishConcurrently() {
 	size := len(t.wave)
-	if t.run.suspect() {
+	if t.run.suspect() || slices.ContainsFunc(t.wave, func(i int) bool { return t.rows[i].Attempts > 0 }) {
 		size = (size + maxCalls - 1) / maxCalls
 	}
 	var calls []*publishCall
@@ -193,7 +193,7 @@ func (x *relayRun) finishLate(t *turn) {
 		f(&x.late)
 	}
 	change(func(l *lateTurns) {
-		if l.count, l.bytes = l.count+1, l.bytes+bytes; untried {
+		if l.bytes += bytes; untried {
 			if l.untried == nil {
 				l.untried = map[*turn]time.Time{}
 			}
@@ -227,10 +227,13 @@ func (x *relayRun) finishLate(t *turn) {
 				}
 			}
 		}
+		// If only retries have failed, the broker may still accept the other keys. Each of these rows
+		// has its own backoff.
+		late.broken = late.broken && untried
 		late.judgeBroker(began)
 		pause := x.r.delay(max(x.r.health.failures(), 1))
 		change(func(l *lateTurns) {
-			l.count, l.bytes, l.overdue = l.count-1, l.bytes-bytes, l.overdue-overdue
+			l.bytes, l.overdue = l.bytes-bytes, l.overdue-overdue
 			delete(l.untried, late)
 			if late.cause != nil {
 				l.suspectUntil = time.Now().Add(suspectFor)
