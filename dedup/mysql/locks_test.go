@@ -119,20 +119,23 @@ func TestOneMessageTakesEightRoundTrips(t *testing.T) {
 	now := time.Now()
 	in := dedup.New(open(t, db, mysql.Options{Now: func() time.Time { return now }}), "c", dedup.Options{})
 	db.SetMaxOpenConns(1)
-	statements := func() (n int) {
-		if err := db.QueryRow("SHOW SESSION STATUS LIKE 'Questions'").Scan(new(string), &n); err != nil {
-			t.Fatal(err)
-		}
-		return n
-	}
 	for round := range 3 { // the first two record the window
-		before := statements()
+		before := statements(t, db)
 		outcome, err := in.Once(t.Context(), dedup.Key{ID: fmt.Sprint(round)}, func(ctx context.Context, tx *sql.Tx) error {
 			_, err := tx.ExecContext(ctx, "DO 1")
 			return err
 		})
-		if n := statements() - before - 1; outcome != dedup.Applied || round == 2 && n != 8 {
+		if n := statements(t, db) - before - 1; outcome != dedup.Applied || round == 2 && n != 8 {
 			t.Errorf("%v (%v) in %d round trips", outcome, err, n)
 		}
 	}
+}
+
+// statements returns how many statements the only connection of db has run, including this query.
+func statements(t *testing.T, db *sql.DB) (n int) {
+	t.Helper()
+	if err := db.QueryRow("SHOW SESSION STATUS LIKE 'Questions'").Scan(new(string), &n); err != nil {
+		t.Fatal(err)
+	}
+	return n
 }

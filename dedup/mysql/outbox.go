@@ -119,9 +119,10 @@ func deleteRows(seqs []int64) string             { return "DELETE o FROM " + joi
 
 // joinRows returns a join that looks up each row by its primary key, and so locks no other row.
 // For "WHERE seq IN (…)" the server scans a small table, even with FORCE INDEX, and the scan waits
-// for the uncommitted rows of the application's transactions.
+// for the uncommitted rows of the application's transactions. MySQL rejects binary JSON, so the
+// literals don't use the connection's character set.
 func joinRows(seqs []int64) string {
-	return "(SELECT " + strings.ReplaceAll(numbers(seqs), ",", " AS n UNION ALL SELECT ") + " AS n) s STRAIGHT_JOIN onceline_outbox o FORCE INDEX (PRIMARY) ON o.seq = s.n"
+	return "JSON_TABLE(_utf8mb4'[" + numbers(seqs) + "]', _utf8mb4'$[*]' COLUMNS (n BIGINT PATH _utf8mb4'$')) s STRAIGHT_JOIN onceline_outbox o FORCE INDEX (PRIMARY) ON o.seq = s.n"
 }
 
 // numbers returns ns as a comma-separated list.

@@ -273,3 +273,26 @@ func TestLongOutbox(t *testing.T) {
 		t.Errorf("without the index: %d rows, %v", n, err)
 	}
 }
+
+// A turn reads a few rows and a backlog with different statements.
+func TestRoundTripsOfATurn(t *testing.T) {
+	server := start(t)
+	db := newDatabase(t, server, connect(t, server, ""))
+	now := time.Now()
+	s := open(t, db, mysql.Options{Now: func() time.Time { return now }})
+	db.SetMaxOpenConns(1)
+	exec(t, db, "SET NAMES binary")                                              // no statement may depend on the character set
+	if _, err := s.RelayOutbox(t.Context(), all("orders", 1), nil); err != nil { // creates the lanes
+		t.Fatal(err)
+	}
+	for _, c := range []struct{ rows, want int }{{10, 15}, {300, 17}} {
+		addTo(t, s, "orders", slices.Repeat([]broker.Message{{Key: "k"}}, c.rows)...)
+		before := statements(t, db)
+		sent, err := s.RelayOutbox(t.Context(), all("orders", c.rows), func(rows []dedup.OutboxRow) []dedup.OutboxFate {
+			return slices.Repeat([]dedup.OutboxFate{{State: dedup.OutboxSent}}, len(rows))
+		})
+		if n := statements(t, db) - before - 1; sent != c.rows || err != nil || n != c.want {
+			t.Errorf("%d of %d rows (%v) in %d round trips, want %d", sent, c.rows, err, n, c.want)
+		}
+	}
+}

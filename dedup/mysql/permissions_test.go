@@ -136,6 +136,12 @@ func everything(t *testing.T, s *mysql.Store) {
 	if err := out.InTx(ctx, func(tx *sql.Tx) error { return out.AddTx(ctx, tx, broker.Message{ID: "a"}) }); err != nil {
 		t.Error(err)
 	}
+	fail := func([]dedup.OutboxRow) []dedup.OutboxFate {
+		return []dedup.OutboxFate{{State: dedup.OutboxAgain, Maybe: true}}
+	}
+	if n, err := s.RelayOutbox(ctx, all("orders", 1), fail); n != 1 || err != nil {
+		t.Error(n, err)
+	}
 	relay := dedup.NewRelay(s, "orders", publisher{answer: func(broker.Message) broker.Receipt { return broker.Receipt{Verdict: broker.Stored} }}, dedup.RelayOptions{})
 	if n, err := relay.Drain(ctx); err != nil || relay.Stats().Sent() != 1 {
 		t.Error(n, err)

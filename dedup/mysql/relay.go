@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
@@ -43,7 +44,8 @@ func (s *Store) takeTurn(ctx context.Context, turn dedup.OutboxTurn, send func([
 	if err := s.createLanes(ctx, turn.Topic, t.topic); err != nil {
 		return 0, nil, err
 	}
-	err = s.Transact(ctx, func(tx *sql.Tx) error {
+	// If the relay freezes, the idle timeout closes its session, which frees its lanes.
+	err = s.transactOwn(ctx, sqltx.LaneTimeout(t.Bound), func(tx *sql.Tx) error {
 		rows, err := t.claimRows(ctx, tx)
 		lanes = t.lanes
 		if err == nil && len(rows) > 0 && t.Guard {
@@ -110,6 +112,7 @@ type outboxTurn struct {
 	readAt time.Time // when the rows' Age was computed
 
 	indexed bool // the table has the index of schema version 3
+	few     bool // the topic had fewer than fewRows due rows when the turn began
 	// crowded lists the locked lanes that have too many due rows with a due time to sort them.
 	// These lanes are scanned in the order of seq instead, past their delayed rows.
 	crowded []int
@@ -127,10 +130,10 @@ func (t *outboxTurn) sources() (all, untimed, timed rowSource) {
 	return rowSource{"onceline_outbox_waiting", "(o.due IS NULL OR " + due + ")"}, rowSource{"onceline_outbox_due", "o.due IS NULL"}, rowSource{"onceline_outbox_due", due}
 }
 
-// fromSQL returns the FROM and WHERE clauses for a source's rows in a lane. The index is forced,
+// fromSQL returns the FROM and WHERE clauses for a source's rows in lanes. The index is forced,
 // because the statistics of a table that was just filled mislead the planner.
-func (t *outboxTurn) fromSQL(s rowSource, lane int) string {
-	return fmt.Sprintf("FROM onceline_outbox o FORCE INDEX (%s) WHERE o.topic = %s AND o.state = 0 AND o.lane = %d AND %s", s.index, t.topic, lane, s.condition)
+func (t *outboxTurn) fromSQL(s rowSource, lanes ...int) string {
+	return fmt.Sprintf("FROM onceline_outbox o FORCE INDEX (%s) WHERE o.topic = %s AND o.state = 0 AND o.lane IN (%s) AND %s", s.index, t.topic, numbers(lanes), s.condition)
 }
 
 // lanesWith returns those of lanes in which a source has at least n rows. Each lane is a constant
@@ -140,17 +143,16 @@ func (t *outboxTurn) lanesWith(ctx context.Context, tx *sql.Tx, lanes []int, s r
 	for i, lane := range lanes {
 		parts[i] = fmt.Sprintf("(SELECT o.lane %s LIMIT %d, 1)", t.fromSQL(s, lane), n-1)
 	}
-	err = each(ctx, tx, strings.Join(parts, " UNION ALL "), func(scan func(...any) error) error {
-		var lane int
-		err := scan(&lane)
-		found = append(found, lane)
-		return err
-	})
+	err = each(ctx, tx, strings.Join(parts, " UNION ALL "), sqltx.CollectColumn(&found))
 	return found, err
 }
 
+// fewRows is the number of due rows below which a turn reads all lanes with one SELECT. The server
+// reads that many rows faster than it plans a SELECT for each lane.
+const fewRows = 200
+
 // findLanes returns the lanes that have due rows, in rotation from First on.
-func (t *outboxTurn) findLanes(ctx context.Context, tx *sql.Tx) ([]int, error) {
+func (t *outboxTurn) findLanes(ctx context.Context, tx *sql.Tx) (found []int, err error) {
 	rotation := make([]int, dedup.OutboxLanes)
 	for i := range rotation {
 		rotation[i] = (t.First + i) % dedup.OutboxLanes
@@ -158,8 +160,14 @@ func (t *outboxTurn) findLanes(ctx context.Context, tx *sql.Tx) ([]int, error) {
 	due, _, _ := t.sources()
 	if t.indexed {
 		due.index = "onceline_outbox_due"
+		// The index lacks the column attempts. Without that condition, stale statistics can make the
+		// server scan the whole index.
+		err = each(ctx, tx, fmt.Sprintf("SELECT o.lane %s AND o.attempts >= 0 LIMIT %d", t.fromSQL(due, rotation...), fewRows), sqltx.CollectColumn(&found))
+		t.few = len(found) < fewRows
 	}
-	found, err := t.lanesWith(ctx, tx, rotation, due, 1)
+	if err == nil && !t.few {
+		found, err = t.lanesWith(ctx, tx, rotation, due, 1)
+	}
 	return slices.DeleteFunc(rotation, func(lane int) bool { return !slices.Contains(found, lane) }), err
 }
 
@@ -206,13 +214,10 @@ func (t *outboxTurn) claimRows(ctx context.Context, tx *sql.Tx) ([]dedup.OutboxR
 		t.Store.lanes.Delete(t.Topic)
 		return nil, err
 	}
-	if _, _, timed := t.sources(); t.indexed {
+	if _, _, timed := t.sources(); t.indexed && !t.few {
 		if t.crowded, err = t.lanesWith(ctx, tx, t.lanes, timed, sqltx.SortLimit); err != nil {
 			return nil, err
 		}
-	}
-	if err := execAll(ctx, tx, t.idleTimeoutSQL()...); err != nil {
-		return nil, err
 	}
 	if crashed && t.Guard {
 		if err := t.recordCrash(ctx, tx); err != nil {
@@ -221,7 +226,7 @@ func (t *outboxTurn) claimRows(ctx context.Context, tx *sql.Tx) ([]dedup.OutboxR
 	}
 	// Read in a separate statement from the locking, so that the snapshot includes
 	// the changes of the relays that held these lanes before.
-	return sqltx.ReadLanes(t.Rows, len(t.lanes), true, func(perLane int) ([]dedup.OutboxRow, error) { return t.nextRows(ctx, tx, perLane) })
+	return sqltx.ReadLanes(t.Rows, len(t.lanes), !t.few, func(perLane int) ([]dedup.OutboxRow, error) { return t.nextRows(ctx, tx, perLane) })
 }
 
 // recordCrash handles the marks of a relay that crashed while it was sending from the locked lanes.
@@ -260,7 +265,7 @@ func execAll(ctx context.Context, tx *sql.Tx, queries ...string) error {
 // markRows records that rows are about to be sent, and commits that. The commit unlocks their
 // lanes, so markRows locks them again in a new transaction. It returns the rows of the lanes that
 // it got back.
-func (t *outboxTurn) markRows(ctx context.Context, tx *sql.Tx, rows []dedup.OutboxRow) ([]dedup.OutboxRow, error) {
+func (t *outboxTurn) markRows(ctx context.Context, tx *sql.Tx, rows []dedup.OutboxRow) (_ []dedup.OutboxRow, err error) {
 	upto := map[int]int64{}
 	for i := range rows {
 		upto[rows[i].Lane] = rows[i].Seq
@@ -270,17 +275,19 @@ func (t *outboxTurn) markRows(ctx context.Context, tx *sql.Tx, rows []dedup.Outb
 	for _, lane := range lanes {
 		fmt.Fprintf(&cases, " WHEN %d THEN %d", lane, upto[lane])
 	}
-	// The error is ignored. Some clusters refuse named locks, and the only risk then is that a
-	// message is held for an operator unnecessarily. Any other failure also fails the next
-	// statement.
-	_, _ = tx.ExecContext(ctx, fmt.Sprintf("DO GET_LOCK('%s%d', 0)", turnLock, t.number))
-	defer func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), commitTimeout)
-		defer cancel()
-		_, _ = tx.ExecContext(ctx, fmt.Sprintf("DO RELEASE_LOCK('%s%d')", turnLock, t.number))
-	}()
-	err := execAll(ctx, tx, fmt.Sprintf("UPDATE onceline_outbox_lane SET upto = CASE lane%s END, since = %s, turn = %d WHERE topic = %s AND lane IN (%s)",
-		cases.String(), t.clock(), t.number, t.topic, numbers(lanes)), "COMMIT AND CHAIN", "SAVEPOINT onceline_begun")
+	// Some clusters refuse named locks, and the only risk then is that a message is held for an
+	// operator unnecessarily.
+	if refusal := execAll(ctx, tx, fmt.Sprintf("DO GET_LOCK('%s%d', 0)", turnLock, t.number)); refusal == nil {
+		defer func() {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), commitTimeout)
+			defer cancel()
+			err = cmp.Or(err, execAll(ctx, tx, fmt.Sprintf("DO RELEASE_LOCK('%s%d')", turnLock, t.number)))
+		}()
+	} else if t.Fault(refusal) != dedup.Permanent {
+		return nil, refusal
+	}
+	err = execAll(ctx, tx, fmt.Sprintf("UPDATE onceline_outbox_lane SET upto = CASE lane%s END, since = %s, turn = %d WHERE topic = %s AND lane IN (%s)",
+		cases.String(), t.clock(), t.number, t.topic, numbers(lanes)), "COMMIT AND CHAIN")
 	// Retry for a while, because another relay may lock a lane briefly to examine it. A relay
 	// of an older release may even take the lane, whose rows are then left out.
 	for pause := time.Millisecond; err == nil; pause *= 2 {
@@ -297,31 +304,13 @@ func (t *outboxTurn) markRows(ctx context.Context, tx *sql.Tx, rows []dedup.Outb
 	return rows, err
 }
 
-// idleTimeoutSQL returns the statement, if any, that sets the session's idle timeout to slightly
-// more than the send timeout. If the relay freezes, the server closes the session, which frees
-// its lanes. Transact restores the session afterwards.
-func (t *outboxTurn) idleTimeoutSQL() []string {
-	seconds := int64((sqltx.LaneTimeout(t.Bound) + time.Second - 1) / time.Second)
-	switch {
-	case t.o.IdleTimeout < 0:
-		return nil
-	case t.mariadb:
-		return []string{fmt.Sprintf("SET SESSION idle_write_transaction_timeout = %d, idle_transaction_timeout = %[1]d, net_write_timeout = %[1]d", seconds)}
-	}
-	return []string{fmt.Sprintf("SET SESSION wait_timeout = %d, net_write_timeout = %[1]d", seconds)}
-}
-
 // nextRows returns the oldest rows of the locked lanes that may be sent, in order and within the
 // turn's limits, without their contents.
 func (t *outboxTurn) nextRows(ctx context.Context, tx *sql.Tx, perLane int) ([]dedup.OutboxRow, error) {
 	t.readAt = time.Now()
-	parts := make([]string, len(t.lanes))
-	for i, lane := range t.lanes {
-		parts[i] = t.laneRowsSQL(lane, perLane)
-	}
 	var rows []dedup.OutboxRow
 	bytes := 0
-	err := each(ctx, tx, fmt.Sprintf("SELECT * FROM (%s) r ORDER BY seq LIMIT %d", strings.Join(parts, " UNION ALL "), t.Rows), func(scan func(...any) error) error {
+	err := each(ctx, tx, fmt.Sprintf("SELECT * FROM (%s) r ORDER BY seq LIMIT %d", t.rowsSQL(perLane), t.Rows), func(scan func(...any) error) error {
 		var r dedup.OutboxRow
 		var age int64
 		var size int
@@ -334,24 +323,32 @@ func (t *outboxTurn) nextRows(ctx context.Context, tx *sql.Tx, perLane int) ([]d
 	return rows, err
 }
 
-// laneRowsSQL returns the query for the first rows of a lane that may be sent. Its cost doesn't
-// depend on the backlog, because it reads in the order of an index.
-func (t *outboxTurn) laneRowsSQL(lane, limit int) string {
+// rowsSQL returns the query for the first rows of each locked lane that may be sent. Its cost doesn't
+// depend on the backlog, because it reads in the order of an index unless there are few rows.
+func (t *outboxTurn) rowsSQL(perLane int) string {
 	stopped := "b.state <> 0 OR "
 	if t.Pass {
 		stopped = ""
 	}
-	first := func(s rowSource) string {
+	first := func(s rowSource, limit int, lanes ...int) string {
 		return fmt.Sprintf(`(SELECT o.seq, o.lane, o.hash, o.attempts, coalesce(%s - o.tried, 0) AS age, length(o.body) AS size %s
 			AND (o.hash = 0 OR NOT EXISTS (SELECT 1 FROM onceline_outbox b FORCE INDEX (onceline_outbox_blocks)
 				WHERE b.topic = o.topic AND b.blocks = o.hash AND b.seq < o.seq AND (%sb.state = 0 AND b.due NOT BETWEEN 0 AND %[1]s)))
-			ORDER BY o.seq LIMIT %[4]d)`, t.clock(), t.fromSQL(s, lane), stopped, limit)
+			ORDER BY o.seq LIMIT %[4]d)`, t.clock(), t.fromSQL(s, lanes...), stopped, limit)
 	}
 	all, untimed, timed := t.sources()
-	if !t.indexed || slices.Contains(t.crowded, lane) {
-		return first(all)
+	if t.few {
+		return first(rowSource{timed.index, all.condition}, t.Rows, t.lanes...)
 	}
-	return fmt.Sprintf("(SELECT * FROM (%s UNION ALL %s) m ORDER BY seq LIMIT %d)", first(untimed), first(timed), limit)
+	parts := make([]string, len(t.lanes))
+	for i, lane := range t.lanes {
+		if !t.indexed || slices.Contains(t.crowded, lane) {
+			parts[i] = first(all, perLane, lane)
+		} else {
+			parts[i] = fmt.Sprintf("(SELECT * FROM (%s UNION ALL %s) m ORDER BY seq LIMIT %d)", first(untimed, perLane, lane), first(timed, perLane, lane), perLane)
+		}
+	}
+	return strings.Join(parts, " UNION ALL ")
 }
 
 // readContents fills in the messages of rows, which are in order.

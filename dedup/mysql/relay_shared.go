@@ -27,7 +27,7 @@ func (s *Store) shareRelays() {
 		s.outbox.Now = time.Now
 	}
 	s.outbox.Transact = func(ctx context.Context, f func(sqltx.Session) error) error {
-		return s.Transact(ctx, func(tx *sql.Tx) error { return f(outboxSession{s, tx}) })
+		return s.transactOwn(ctx, s.o.IdleTimeout, func(tx *sql.Tx) error { return f(outboxSession{s, tx}) })
 	}
 	relayhub.Attach(&s.relayLink, s, s.outbox)
 }

@@ -117,7 +117,7 @@ func New(ctx context.Context, db *sql.DB, o Options) (*Store, error) {
 	s.mariadb = strings.Contains(s.version, "MariaDB")
 	s.calls = s.newCalls()
 	s.shareRelays()
-	settings, restore := s.settings()
+	settings, restore := s.settings(o.IdleTimeout)
 	s.engine = sqltx.Engine{
 		DB: db, Before: settings, Guard: watchDeadlines, CommitTimeout: commitTimeout,
 		Refused: refused, Dead: func(error) bool { return true }, Ended: restore,
@@ -138,8 +138,9 @@ func (s *Store) Tested() bool { return true }
 func (s *Store) Version() string { return s.version }
 
 // settings returns the statement that configures a session for a transaction, and the statement
-// that restores it afterwards. The application shares the pool, so no setting may remain.
-func (s *Store) settings() (set, restore string) {
+// that restores it afterwards. The application shares the pool, so no setting may remain. idle
+// replaces Options.IdleTimeout, unless that is negative.
+func (s *Store) settings(idle time.Duration) (set, restore string) {
 	// After a deadlock the server ends the transaction, and would commit each later
 	// statement separately (MY-F-03). With autocommit off, those statements start a new
 	// one, which is rolled back as well.
@@ -159,14 +160,14 @@ func (s *Store) settings() (set, restore string) {
 		change("innodb_lock_wait_timeout", seconds(s.o.LockTimeout))
 	}
 	if s.o.IdleTimeout > 0 {
-		change("net_write_timeout", seconds(s.o.IdleTimeout)) // a session that can't send its result isn't idle
+		change("net_write_timeout", seconds(idle)) // a session that can't send its result isn't idle
 	}
 	switch {
 	case s.o.IdleTimeout > 0 && s.mariadb:
-		change("idle_write_transaction_timeout", seconds(s.o.IdleTimeout))
-		change("idle_transaction_timeout", seconds(s.o.IdleTimeout))
+		change("idle_write_transaction_timeout", seconds(idle))
+		change("idle_transaction_timeout", seconds(idle))
 	case s.o.IdleTimeout > 0:
-		change("wait_timeout", seconds(s.o.IdleTimeout))
+		change("wait_timeout", seconds(idle))
 	}
 	switch {
 	case s.o.StatementTimeout > 0 && s.mariadb:
@@ -194,6 +195,15 @@ func (s *Store) Transact(ctx context.Context, f func(tx *sql.Tx) error) error {
 		return saved("commit", err)
 	})
 	return s.settled(ctx, &w, err)
+}
+
+// transactOwn is Transact for the store's own statements, with the given idle timeout. f must stop
+// at the first error. No rollback can then go unnoticed, so the transaction needs no savepoint.
+func (s *Store) transactOwn(ctx context.Context, idle time.Duration, f func(tx *sql.Tx) error) error {
+	e := s.engine
+	e.Begun, e.Guard = nil, nil
+	e.Before, e.Ended = s.settings(idle)
+	return e.Transact(ctx, f)
 }
 
 // watchDeadlines calls f, and lets the inbox find the effect whose deadline has closed conn. A retry
