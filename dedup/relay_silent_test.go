@@ -95,3 +95,15 @@ func TestKeysThatAreDueWithASilentKey(t *testing.T) {
 		})
 	}
 }
+
+// A relay that suspects an outage tries one lane at a time. Here most lanes have only messages that
+// wait behind a silent one.
+func TestLanesOfSilentKeysDontHideAnotherKey(t *testing.T) {
+	b := runRelays(t, func() *timedBroker { return newTimedBroker(10 * time.Millisecond) }, func(add func(string, ...broker.Message), _ *atomic.Int64) {
+		add("orders", slices.Repeat(withKeys("silent", 15), 2)...)
+		time.Sleep(2500 * time.Millisecond)
+		add("orders", broker.Message{Key: "healthy"})
+		time.Sleep(time.Second)
+	})
+	b.checkSent(t, 1, 100*time.Millisecond)
+}

@@ -153,8 +153,7 @@ type TakeTurn func(context.Context, dedup.OutboxTurn, func([]dedup.OutboxRow) []
 // Relay implements RelayOutbox of [dedup.OutboxStore] with a store's take.
 //
 // If take locked as many lanes as the turn allows but found only blocked rows, other lanes may have
-// rows that can be sent, so Relay calls take again for all lanes. A turn of one lane is not
-// repeated. While the broker is failing, the relay uses such turns to try one lane at a time.
+// rows that can be sent, so Relay calls take again for all lanes.
 func (x *Outbox) Relay(ctx context.Context, turn dedup.OutboxTurn, send func([]dedup.OutboxRow) []dedup.OutboxFate, take TakeTurn) (int, error) {
 	state := x.state(turn.Topic)
 	var read [dedup.OutboxLanes]bool
@@ -173,7 +172,7 @@ func (x *Outbox) Relay(ctx context.Context, turn dedup.OutboxTurn, send func([]d
 		return fates
 	}
 	n, lanes, err := take(ctx, turn, observe)
-	if err == nil && n == 0 && len(lanes) == turn.Lanes && turn.Lanes > 1 && turn.Lanes < dedup.OutboxLanes {
+	if err == nil && n == 0 && len(lanes) == turn.Lanes && turn.Lanes < dedup.OutboxLanes {
 		turn.Lanes = dedup.OutboxLanes
 		n, lanes, err = take(ctx, turn, observe)
 	}
