@@ -85,7 +85,7 @@ var rules = []struct{ packages, imports string }{
 	{"pipeline/otel", "pipeline external"},
 	{"deadletter", "bridge broker internal/grace internal/redrive"},
 
-	{"internal/console", "broker deadletter dedup internal/failed"},
+	{"internal/console", "broker deadletter dedup internal/failed internal/redrive"},
 	{"internal/input", "external"},
 	{"internal/origin", "broker internal/idshape"},
 	{"internal/sqlstore", "broker dedup"},

@@ -32,16 +32,17 @@ import (
 //   - A message whose group no longer exists, or has a filter that doesn't pass the copy. See also o.Strict.
 //   - A message that the broker refuses.
 func Redrive(ctx context.Context, c broker.Conn, from broker.Entity, topic string, o Options) (_ Result, err error) {
-	if from.Group != "" && from.Topic == topic {
-		return Result{}, broker.Errorf(broker.ErrInvalid, nil, "redrive to %s: this is the dead-letter topic itself", topic)
-	}
 	if o.Strict {
 		ctx = redrive.Strict(ctx)
 	}
-	r := &redriver{Options: o, conn: c, topic: topic, routes: map[[2]string]route{}, publishers: map[target]broker.Publisher{}}
+	r := &redriver{Options: o, conn: c, from: from, topicOf: redrive.DestinationsOf(ctx),
+		routes: map[[2]string]route{}, publishers: map[target]broker.Publisher{}, openErrors: map[target]error{}}
 	defer func() { err = errors.Join(err, r.closePublishers(ctx)) }()
-	if err := r.openPublisher(ctx, target{name: topic}); err != nil {
-		return Result{}, err
+	if r.topicOf == nil {
+		r.topicOf = func(*broker.DeadLetteredMessage) string { return topic }
+		if err := r.openTopic(ctx, topic); err != nil {
+			return Result{}, err
+		}
 	}
 	return removeSelected(ctx, c, from, o, r)
 }
@@ -53,9 +54,11 @@ const maxCached = 256
 type redriver struct {
 	Options
 	conn       broker.Conn
-	topic      string
+	from       broker.Entity
+	topicOf    redrive.Destinations
 	routes     map[[2]string]route // by routeKey
 	publishers map[target]broker.Publisher
+	openErrors map[target]error
 }
 
 // route is the result of looking up a group.
@@ -78,7 +81,7 @@ type outgoing struct {
 	from     *broker.DeadLetteredMessage
 	fallback bool // the route has a Fallback
 	to       target
-	queue    string // empty if the copy goes to a topic
+	lane     string // the queue or topic within which the copy keeps its order
 	stays    *error // receives the reason if the dead letter must stay
 }
 
@@ -89,8 +92,9 @@ func concernsOnlyMessage(err error) bool {
 
 // prepare returns the copies of the selected messages. It sets stays[i] for a message without one.
 func (r *redriver) prepare(ctx context.Context, selected []*broker.DeadLetteredMessage, stays []error) (copies []outgoing, err error) {
-	if len(r.routes)+len(r.publishers) > maxCached {
+	if len(r.routes)+len(r.publishers)+len(r.openErrors) > maxCached {
 		clear(r.routes)
+		clear(r.openErrors)
 		if err := r.closePublishers(ctx); err != nil {
 			return nil, err
 		}
@@ -117,11 +121,15 @@ func (r *redriver) appendCopy(ctx context.Context, copies []outgoing, m *broker.
 }
 
 func (r *redriver) copyOf(ctx context.Context, m *broker.DeadLetteredMessage) (outgoing, error) {
-	way := r.routeOf(ctx, m)
+	topic := r.topicOf(m)
+	if err := r.openTopic(ctx, topic); err != nil {
+		return outgoing{}, err
+	}
+	way := r.routeOf(ctx, m, topic)
 	if way.err != nil {
 		return outgoing{}, way.err
 	}
-	c := redrive.Copy{Message: bridge.Resubmission(m), To: cmp.Or(way.Queue, r.topic)}
+	c := redrive.Copy{Message: bridge.Resubmission(m), To: cmp.Or(way.Queue, topic)}
 	c.Copy += redrive.FailureSuffix(m)
 	if c.ID == "" {
 		c.ID = newID(m)
@@ -139,7 +147,7 @@ func (r *redriver) copyOf(ctx context.Context, m *broker.DeadLetteredMessage) (o
 	if err == nil && !to.direct && r.Shared != nil {
 		r.Shared(m, way.Group != "")
 	}
-	return outgoing{Message: c.Message, from: m, fallback: way.Fallback != nil, to: to, queue: way.Queue}, err
+	return outgoing{Message: c.Message, from: m, fallback: way.Fallback != nil, to: to, lane: cmp.Or(way.Queue, topic)}, err
 }
 
 // newID returns an ID for a message without one. If the message has no position, the ID is random.
@@ -151,9 +159,9 @@ func newID(m *broker.DeadLetteredMessage) string {
 	return fmt.Sprintf("redriven-%s-%d%s", cmp.Or(m.Position.Partition, "0"), m.Position.Offset, redrive.FailureSuffix(m))
 }
 
-func (r *redriver) routeOf(ctx context.Context, m *broker.DeadLetteredMessage) route {
+func (r *redriver) routeOf(ctx context.Context, m *broker.DeadLetteredMessage, topic string) route {
 	var router redrive.Router
-	switch other := m.SourceTopic != "" && m.SourceTopic != r.topic; {
+	switch other := m.SourceTopic != "" && m.SourceTopic != topic; {
 	case other && !r.AnySource:
 		return route{err: fmt.Errorf("%w: %s", ErrOtherSource, m.SourceTopic)}
 	case other, r.AllGroups, !r.conn.As(&router), router == nil:
@@ -162,7 +170,7 @@ func (r *redriver) routeOf(ctx context.Context, m *broker.DeadLetteredMessage) r
 	key := routeKey(m)
 	way, cached := r.routes[key]
 	if !cached {
-		way.Route, way.err = router.RedriveRoute(ctx, m, r.topic)
+		way.Route, way.err = router.RedriveRoute(ctx, m, topic)
 		r.routes[key] = way
 	}
 	if errors.Is(way.err, broker.ErrNotFound) {
@@ -174,9 +182,16 @@ func (r *redriver) routeOf(ctx context.Context, m *broker.DeadLetteredMessage) r
 	return way
 }
 
+func (r *redriver) openTopic(ctx context.Context, topic string) error {
+	if r.from.Group != "" && r.from.Topic == topic {
+		return broker.Errorf(broker.ErrInvalid, nil, "redrive to %s: this is the dead-letter topic itself", topic)
+	}
+	return r.openPublisher(ctx, target{name: topic})
+}
+
 func (r *redriver) openPublisher(ctx context.Context, t target) error {
-	if r.publishers[t] != nil {
-		return nil
+	if err := r.openErrors[t]; err != nil || r.publishers[t] != nil {
+		return err
 	}
 	if t.direct {
 		ctx = redrive.Direct(ctx)
@@ -184,6 +199,8 @@ func (r *redriver) openPublisher(ctx context.Context, t target) error {
 	p, err := r.conn.OpenPublisher(ctx, t.name)
 	if err == nil {
 		r.publishers[t] = p
+	} else {
+		r.openErrors[t] = err
 	}
 	return err
 }
@@ -198,13 +215,13 @@ func (r *redriver) closePublishers(ctx context.Context) (err error) {
 	return err
 }
 
-// publish sends the copies, keeping the order within each queue and among all topics. It returns
+// publish sends the copies, keeping the order within each queue and topic. It returns
 // an error if the redrive can't continue.
 func (r *redriver) publish(ctx context.Context, copies []outgoing) (fatal error) {
 	// The broker may store an abandoned copy, which the next redrive would then repeat.
 	ctx, cancel := grace.Extend(ctx)
 	defer cancel()
-	slices.SortStableFunc(copies, func(a, b outgoing) int { return cmp.Compare(a.queue, b.queue) })
+	slices.SortStableFunc(copies, func(a, b outgoing) int { return cmp.Compare(a.lane, b.lane) })
 	for len(copies) > 0 && fatal == nil {
 		var msgs []broker.Message
 		for len(msgs) < len(copies) && copies[len(msgs)].to == copies[0].to {

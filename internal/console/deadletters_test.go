@@ -212,7 +212,7 @@ func TestRedriveAsksForAnUnknownSourceTopic(t *testing.T) {
 		r.publish("orders.dead", broker.Message{ID: "a"})
 		question := r.post(scanPath, "").want(200, "(no reason) 1").choose("redrive", 0)
 		question.confirm("").want(200, "whose source topic is unknown")
-		question.confirm("topic=missing").want(200, "The redrive failed", "not found", "(no reason) 1", "!Redrove")
+		question.confirm("topic=missing").want(200, "Message a stays: topic missing", "not found", "(no reason) 1", "!Redrove")
 		r.wantDead("a:")
 		question.confirm("topic=orders").want(200, "Redrove 1 message.")
 		r.wantDead()

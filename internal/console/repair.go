@@ -5,13 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/deadletter"
+	"github.com/onceline/onceline/internal/redrive"
 )
 
 // repair is a redrive or a delete of selected messages.
@@ -88,51 +88,36 @@ func (c *Console) changeDeadLetters(r *request) error {
 	return r.redirect("dead-letters", "from", p.From, "reason", p.Reason)
 }
 
-// run applies the change with one pass over the dead letters for each destination.
+// run applies the change with one pass over the dead letters.
 func (p *repair) run(ctx context.Context, conn broker.Conn, progress func(int64)) (o jobResult) {
 	c := p.source.console
 	defer p.source.refreshBacklog(p.entity)
-	byTopic := map[string][]*message{}
-	for _, m := range p.Messages {
-		byTopic[p.destination(m)] = append(byTopic[p.destination(m)], m)
+	done, problems, err := p.apply(ctx, conn, progress)
+	if o.Problems = problems; err != nil {
+		c.logf(p.client, "%s: failed: %v", p.describe(""), err)
+		o.Problems = append(o.Problems, fmt.Sprintf("The %s failed: %s", p.Action, c.errorText(err)))
+	} else if len(done) > 0 {
+		o.Success = p.success(int64(len(done)))
 	}
-	var removed []*message
-	certain := true
-	for _, topic := range slices.Sorted(maps.Keys(byTopic)) {
-		what := p.describe(topic)
-		done, problems, err := p.apply(ctx, conn, topic, byTopic[topic], progress, func(m *message, stays error) {
-			c.logf(p.client, "%s: message %q: %s", what, m.ID, cmp.Or(c.errorText(stays), "ok"))
-		})
-		if o.Problems = append(o.Problems, problems...); err != nil {
-			c.logf(p.client, "%s: failed: %v", what, err)
-			o.Problems = append(o.Problems, fmt.Sprintf("The %s failed: %s", p.Action, c.errorText(err)))
-			certain = certain && len(done) == 0
-			continue
-		}
-		removed = append(removed, done...)
-	}
-	if len(removed) > 0 {
-		o.Success = p.success(int64(len(removed)))
-	}
-	if certain {
-		o.Listing = p.Listing.without(removed)
+	if err == nil || len(done) == 0 {
+		o.Listing = p.Listing.without(done)
 	} else {
 		o.Problems = append(o.Problems, "Some of the messages may have been processed. Scan again to see which are left.")
 	}
 	return o
 }
 
-// apply redrives the messages to topic, or deletes them if topic is empty. After an error,
-// the messages in done may or may not have been removed.
-func (p *repair) apply(ctx context.Context, conn broker.Conn, topic string, messages []*message, progress func(int64), log func(*message, error)) (done []*message, problems []string, err error) {
+// apply redrives or deletes the messages. After an error, the messages in done may or may not
+// have been removed.
+func (p *repair) apply(ctx context.Context, conn broker.Conn, progress func(int64)) (done []*message, problems []string, err error) {
 	c := p.source.console
 	// Identical messages have one fingerprint. Only as many of them as were selected are taken.
 	unfound := map[fingerprint][]*message{}
-	for _, m := range messages {
+	for _, m := range p.Messages {
 		unfound[m.fingerprint] = append(unfound[m.fingerprint], m)
 	}
 	var found []*message // matched, and not reported yet
-	missing := int64(len(messages))
+	missing := int64(len(p.Messages))
 	o := deadletter.Options{
 		Limit: missing,
 		Filter: deadletter.Filter{Match: func(m *broker.DeadLetteredMessage) bool {
@@ -147,7 +132,7 @@ func (p *repair) apply(ctx context.Context, conn broker.Conn, topic string, mess
 		Report: func(_ *broker.DeadLetteredMessage, stays error) {
 			m := found[0]
 			found = found[1:]
-			log(m, stays)
+			c.logf(p.client, "%s: message %q: %s", p.describe(p.destination(m)), m.ID, cmp.Or(c.errorText(stays), "ok"))
 			if stays == nil {
 				done = append(done, m)
 			} else {
@@ -156,7 +141,7 @@ func (p *repair) apply(ctx context.Context, conn broker.Conn, topic string, mess
 		},
 		Progress: func(r deadletter.Result) { progress(r.Scanned) },
 	}
-	_, err = p.remove(ctx, conn, topic, o)
+	_, err = p.remove(ctx, conn, o)
 	if err != nil && !errors.Is(err, broker.ErrIncomplete) {
 		return done, problems, causeOf(ctx, err)
 	}
@@ -167,17 +152,21 @@ func (p *repair) apply(ctx context.Context, conn broker.Conn, topic string, mess
 	return done, problems, nil
 }
 
-// remove redrives the messages that o selects to topic, or deletes them if topic is empty.
-func (p *repair) remove(ctx context.Context, conn broker.Conn, topic string, o deadletter.Options) (deadletter.Result, error) {
-	if topic == "" {
+// remove redrives or deletes the messages that o selects.
+func (p *repair) remove(ctx context.Context, conn broker.Conn, o deadletter.Options) (deadletter.Result, error) {
+	if p.Action == "delete" {
 		return deadletter.Delete(ctx, conn, p.entity, o)
 	}
 	o.Strict = p.strict
 	o.AnySource = true // the user has confirmed each destination
-	return deadletter.Redrive(ctx, conn, p.entity, topic, o)
+	return deadletter.Redrive(redrive.WithDestinations(ctx, p.topicOf), conn, p.entity, "", o)
 }
 
-// describe names the pass for one destination in the log.
+func (p *repair) topicOf(m *broker.DeadLetteredMessage) string {
+	return p.destination(&message{destination: destinationOf(m)})
+}
+
+// describe names the change in the log. topic may be empty.
 func (p *repair) describe(topic string) string {
 	what := fmt.Sprintf("%s: %s from %q", p.source.Name, p.Action, p.From)
 	if topic != "" {

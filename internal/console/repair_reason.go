@@ -52,46 +52,36 @@ func (c *Console) changeReason(r *request, base *repair, title string, previous 
 	return r.redirect("dead-letters", "from", p.From)
 }
 
-// run makes one pass over the dead letters for each destination. It takes only messages of the
+// run makes one pass over the dead letters. It takes only messages of the
 // source topics that the user has confirmed.
 func (p *reasonRepair) run(ctx context.Context, conn broker.Conn, progress func(int64)) (o jobResult) {
 	c := p.source.console
 	defer p.source.refreshBacklog(p.entity)
-	destination := func(source string) string { return p.destination(&message{destination: source}) }
-	var topics []string
-	for _, source := range p.Group.topics {
-		topics = append(topics, destination(source))
-	}
-	slices.Sort(topics)
 	var refused, unconfirmed int64
-	var refusal, err error
-	for _, topic := range slices.Compact(topics) {
-		unconfirmed = 0 // each pass meets the same ones
-		_, err = p.remove(ctx, conn, topic, deadletter.Options{
-			Filter: deadletter.Filter{Match: func(m *broker.DeadLetteredMessage) bool {
-				if !p.Group.includes(m.Reason) || !c.matchesSearch(m, p.Listing.Search) {
-					return false
-				}
-				if !slices.Contains(p.Group.topics, destinationOf(m)) {
-					unconfirmed++
-					return false
-				}
-				return destination(destinationOf(m)) == topic
-			}},
-			Report: func(m *broker.DeadLetteredMessage, stays error) {
-				c.logf(p.client, "%s: message %q: %s", p.describe(topic), m.ID, cmp.Or(c.errorText(stays), "ok"))
-				if stays == nil {
-					p.job.Changed.Add(1)
-				} else {
-					refused, refusal = refused+1, cmp.Or(refusal, stays)
-				}
-			},
-			Progress: func(r deadletter.Result) { progress(r.Scanned) },
-		})
-		if err = causeOf(ctx, err); err != nil {
-			c.logf(p.client, "%s: failed: %v", p.describe(topic), err)
-			break
-		}
+	var refusal error
+	_, err := p.remove(ctx, conn, deadletter.Options{
+		Filter: deadletter.Filter{Match: func(m *broker.DeadLetteredMessage) bool {
+			if !p.Group.includes(m.Reason) || !c.matchesSearch(m, p.Listing.Search) {
+				return false
+			}
+			if !slices.Contains(p.Group.topics, destinationOf(m)) {
+				unconfirmed++
+				return false
+			}
+			return true
+		}},
+		Report: func(m *broker.DeadLetteredMessage, stays error) {
+			c.logf(p.client, "%s: message %q: %s", p.describe(p.topicOf(m)), m.ID, cmp.Or(c.errorText(stays), "ok"))
+			if stays == nil {
+				p.job.Changed.Add(1)
+			} else {
+				refused, refusal = refused+1, cmp.Or(refusal, stays)
+			}
+		},
+		Progress: func(r deadletter.Result) { progress(r.Scanned) },
+	})
+	if err = causeOf(ctx, err); err != nil {
+		c.logf(p.client, "%s: failed: %v", p.describe(""), err)
 	}
 	problemf := func(format string, args ...any) { o.Problems = append(o.Problems, fmt.Sprintf(format, args...)) }
 	done := p.job.Changed.Load()

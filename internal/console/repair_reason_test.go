@@ -8,6 +8,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/internal/bubbletest"
 	"github.com/onceline/onceline/internal/console"
+	"github.com/onceline/onceline/internal/redrive"
 )
 
 // chooseAll presses the button that applies action to the whole reason.
@@ -52,5 +53,45 @@ func TestChangeOfAWholeReasonShowsProgressAndStops(t *testing.T) {
 		list.chooseAll("redrive").confirm("").want(200, "whose source topic is unknown")
 		list.chooseAll("delete").confirm("").want(200, "2 of 5 done").find(`(max="5" value="2")`)
 		r.post("/stop?from=orders.dead", "").want(200, "ended early, after at most 2 messages", "stopped on request", "!Deleted")
+	})
+}
+
+func TestOneScanRedrivesToSeveralTopics(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		r := newRig(t, console.Options{AllowChanges: true})
+		removals := 0
+		r.inspector.scan = func(ctx context.Context, scan broker.DeadLetterScan) error {
+			if scan.Removes {
+				removals++
+			}
+			return broker.ScanDeadLetters(ctx, r.conn, billing.DeadLetters(), scan)
+		}
+		refunds := broker.Entity{Topic: "refunds", Group: "billing", DeadLetter: billing.DeadLetter}
+		check(t, r.conn.Ensure(t.Context(), refunds))
+		r.deadLetter("timeout", "a")
+		r.publish("refunds", broker.Message{ID: "refund"})
+		r.fail(refunds, "timeout")
+		r.deadLetter("timeout", "b")
+		r.post(scanPath, "").chooseAll("redrive").confirm("").want(200, "Redrove 3 messages.")
+		if r.get("/").want(200, "orders billing 2", "refunds billing 1"); removals != 1 {
+			t.Errorf("the redrive made %d scans", removals)
+		}
+	})
+}
+
+// deniedRouter may not look up any group.
+type deniedRouter struct{}
+
+func (deniedRouter) RedriveRoute(ctx context.Context, m *broker.DeadLetteredMessage, _ string) (redrive.Route, error) {
+	return redrive.Route{}, redrive.Unchecked(ctx, func(error) {}, m.Source, broker.ErrUnauthorized)
+}
+
+func TestRedriveToAnUncheckedGroupNeedsConsent(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		r := newRig(t, console.Options{AllowChanges: true})
+		r.inspector.router = deniedRouter{}
+		r.deadLetter("timeout", "a")
+		r.post(scanPath, "").chooseAll("redrive").confirm("").want(200, "1 message could not be moved", "check that orders/billing")
+		r.post(scanPath, "").chooseAll("redrive").confirm("unchecked=on").want(200, "Redrove 1 message.")
 	})
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/deadletter"
 	"github.com/onceline/onceline/internal/console"
+	"github.com/onceline/onceline/internal/redrive"
 )
 
 var billing = broker.Entity{Topic: "orders", Group: "billing", DeadLetter: "orders.dead"}
@@ -77,9 +78,14 @@ type inspector struct {
 	backlog func(context.Context, broker.Entity) (broker.Backlog, error)
 	scan    func(context.Context, broker.DeadLetterScan) error
 	list    func(context.Context) ([]broker.Entity, error)
+	router  redrive.Router
 }
 
 func (i *inspector) As(target any) bool {
+	if p, ok := target.(*redrive.Router); ok {
+		*p = i.router
+		return true
+	}
 	p, ok := target.(*broker.Inspector)
 	if ok {
 		*p = i

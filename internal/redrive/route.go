@@ -54,6 +54,23 @@ func Direct(ctx context.Context) context.Context { return context.WithValue(ctx,
 // IsDirect reports whether ctx is a result of [Direct].
 func IsDirect(ctx context.Context) bool { return ctx.Value(directKey{}) != nil }
 
+// Destinations returns the topic for a dead letter. The result depends only on its SourceTopic.
+type Destinations func(*broker.DeadLetteredMessage) string
+
+type destinationsKey struct{}
+
+// WithDestinations returns a context in which deadletter.Redrive uses d instead of its topic, so
+// that one scan serves several topics.
+func WithDestinations(ctx context.Context, d Destinations) context.Context {
+	return context.WithValue(ctx, destinationsKey{}, d)
+}
+
+// DestinationsOf returns the Destinations of ctx, or nil.
+func DestinationsOf(ctx context.Context) Destinations {
+	d, _ := ctx.Value(destinationsKey{}).(Destinations)
+	return d
+}
+
 type strictKey struct{}
 
 // Strict returns a context in which [Unchecked] refuses.
