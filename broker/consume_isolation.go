@@ -109,7 +109,31 @@ func (s *isolation) markSuspect(t *task, limits ReceiverLimits, gather time.Dura
 	if name == "" {
 		name = messageKey(&t.d)
 	}
-	t.suspect, t.rank = true, suspectRank(name, t.d.Attempt.Number, limit)
+	t.suspect, t.rank, t.rankedAt = true, suspectRank(name, t.d.Attempt.Number, limit), t.d.Attempt.Number
+}
+
+// lendRank gives the rank of the strict suspect t to the earlier tasks of its key that have had
+// fewer deliveries. t can't overtake them, so it would otherwise miss its turn. If one of them is
+// running, other suspects wait for it.
+func (s *scheduler) lendRank(t *task) {
+	for e, next := t.older, t; e != nil && next.state == behindKey; e = e.older {
+		if e.nextOfKey != next {
+			continue
+		}
+		if e.rankedAt >= t.rankedAt {
+			return
+		}
+		if next = e; e.state == ready {
+			s.extract(func(other *task) bool { return other == e })
+		}
+		e.suspect, e.strict, e.rank, e.rankedAt = true, true, t.rank, t.rankedAt
+		if e.state == ready {
+			s.makeReady(e)
+		} else if e.state == running && !e.isolated {
+			e.isolated = true
+			s.isolation.running++
+		}
+	}
 }
 
 // suspectRank returns the sort key of a suspect. The result is the same in every process, and

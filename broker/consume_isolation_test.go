@@ -201,3 +201,46 @@ func TestShutdownHandlesAKeyUpToItsMessageNearTheLimit(t *testing.T) {
 		}
 	})
 }
+
+// A redelivery arrives behind newer messages of its key, the first of which is running or waits for
+// a worker. In one of its last two deliveries, it must still finish before a possible culprit starts.
+func TestSuspectBehindNewerMessagesOfItsKeyGetsItsTurn(t *testing.T) {
+	const limit = 20
+	key := func(string) string { return "k" }
+	for _, busyWorkers := range []int{0, 8} {
+		var turns atomic.Int32
+		for _, delivery := range []int{limit - 1, limit} {
+			bubbletest.Run(t, func(t *testing.T) {
+				r := newRig(t, broker.Entity{MaxDeliveries: limit, DeadLetter: "dead"})
+				r.send("culprit", 1, noKey)
+				r.send("old", 1, key)
+				r.spendDeliveries(delivery - 2)
+				other := r.open()
+				_, err := other.Receive(t.Context(), 2)
+				must(t, err)
+				r.send("busy", busyWorkers, noKey)
+				r.send("new", 3, key)
+				var order keyOrder
+				var finished atomic.Bool
+				defer r.consume(func(_ context.Context, d *broker.Delivery) error {
+					if d.ID == "culprit-0" && finished.Load() {
+						turns.Add(1)
+					}
+					order.check(t, d)
+					if time.Sleep(time.Second); d.ID == "old-0" {
+						finished.Store(true)
+					}
+					return nil
+				}, broker.ConsumeOptions{})()
+				time.Sleep(100 * time.Millisecond)
+				must(t, other.Close(t.Context()))
+				if time.Sleep(10 * time.Second); r.stats() != (memory.Stats{}) {
+					t.Errorf("left %+v", r.stats())
+				}
+			})
+		}
+		if n := turns.Load(); n != 1 {
+			t.Errorf("%d busy workers: the message finished before the culprit in %d of its last two deliveries, want 1", busyWorkers, n)
+		}
+	}
+}

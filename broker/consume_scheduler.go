@@ -35,6 +35,9 @@ func (s *scheduler) add(t *task) bool {
 			last.nextOfKey = t
 			s.tasks.setState(t, behindKey)
 			s.tasks.setParked(t, last.parked)
+			if t.strict && t.suspect {
+				s.lendRank(t)
+			}
 			return false
 		}
 	}

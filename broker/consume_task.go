@@ -63,9 +63,10 @@ type task struct {
 	parked     bool   // it waits for a retry or a delayed nack; see inFlight.parked
 	stays      bool   // its retries are parked, even without a key; see applyBackstopLocked
 	suspect    bool   // its message may have crashed the process; see isolation
-	strict     bool   // a suspect on one of its last two deliveries
+	strict     bool   // a suspect on one of its last two deliveries, or ahead of one in its key
 	isolated   bool   // counted in isolation.running
 	rank       uint64 // order among suspects
+	rankedAt   int    // the delivery number that rank was computed for
 	batchLimit int    // the largest batch that it may join; zero means any
 
 	expected *expectedMessage // set while it is being nacked and its key waits for the redelivery
