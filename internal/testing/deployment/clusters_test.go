@@ -27,6 +27,8 @@ type variant struct {
 	start  func(*testing.T) cluster
 	query  string // of the URL
 	entity broker.Entity
+	// fewInFlight is set if every consumer may hold too few messages to recognize an outage.
+	fewInFlight bool
 	// oneActive is set if one consumer works and the others stand by.
 	oneActive bool
 	// service is set if the processes use package onceline, which chooses and creates the entities.
@@ -38,7 +40,7 @@ const topic, group = "orders", "billing"
 // variants shortens leases, sessions and heartbeats, so that the broker soon notices a dead process.
 var variants = []variant{
 	{name: "nats", start: startNATS, query: "replicas=3", entity: broker.Entity{MaxDeliveries: 8, Lease: 10 * time.Second}},
-	{name: "nats-partitions", start: startNATS, query: "replicas=3", entity: broker.Entity{MaxDeliveries: 8, Lease: 10 * time.Second, Ordered: true, Partitions: 16}},
+	{name: "nats-partitions", start: startNATS, query: "replicas=3", entity: broker.Entity{MaxDeliveries: 8, Lease: 10 * time.Second, Ordered: true, Partitions: 16}, fewInFlight: true},
 	{name: "kafka-group", start: startKafka, query: "replicas=3&session=10s", entity: broker.Entity{MaxDeliveries: 8, Ordered: true, Partitions: 8}},
 	{name: "rabbitmq-quorum", start: startRabbitMQ, query: "heartbeat=5s", entity: broker.Entity{MaxDeliveries: 8}},
 	{name: "rabbitmq-ordered-window", start: startRabbitMQ, query: "heartbeat=5s&ordered-window=64", entity: broker.Entity{Ordered: true}, oneActive: true},

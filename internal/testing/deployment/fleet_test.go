@@ -34,7 +34,7 @@ func (d *deployment) spawn(as role) *replica {
 	hosts, first := strings.Split(list, ","), d.nearestNode
 	url := fmt.Sprintf("%s://%s/%s?%s", scheme, strings.Join(slices.Concat(hosts[first:], hosts[:first]), ","), path, d.query)
 
-	r := &replica{task: task{Name: fmt.Sprint(as, "-", d.spawned[as]), Role: as, Database: d.databaseURL, Broker: url, Entity: d.entity, Service: d.service}}
+	r := &replica{task: task{Name: fmt.Sprint(as, "-", d.spawned[as]), Role: as, Database: d.databaseURL, Broker: url, Entity: d.entity, Service: d.service, FewInFlight: d.fewInFlight}}
 	var err error
 	r.Child, err = process.Start(taskVariable, r.task, func(line []byte) {
 		var e event

@@ -72,6 +72,7 @@ type task struct {
 	Database, Broker string
 	Entity           broker.Entity
 	Service          bool
+	FewInFlight      bool
 }
 
 // event is a line of a process's output. One field is set.
@@ -141,7 +142,13 @@ func (t task) run() error {
 		return cmp.Or(health.Stall, health.Err)
 	})
 	apply := dedup.Handler(dedup.New(store, t.Entity.Group, dedup.Options{}), t.applyEffect)
-	return broker.Consume(ctx, receiver, apply, broker.ConsumeOptions{MaxAttempts: 3, ErrorHook: report})
+	// A consumer with fewer than five messages can't recognize the outage, so the attempts must last
+	// until a stall is reported. That takes 10 s if any consumer recognizes it, and otherwise a minute.
+	o := broker.ConsumeOptions{MaxAttempts: 6, Backoff: broker.Backoff{Min: time.Second, NoJitter: true}, ErrorHook: report} // 31 s
+	if t.FewInFlight {
+		o.MaxAttempts = 8 // 91 s
+	}
+	return broker.Consume(ctx, receiver, apply, o)
 }
 
 var errDependency = errors.New("the dependency is down")
