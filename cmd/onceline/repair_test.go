@@ -54,10 +54,12 @@ func TestDeprecatedRedriveOnRabbitMQ(t *testing.T) {
 	defer stack.Close(context.Background())
 	s := shell{t, stack.URL("rabbitmq")}
 	s.deadLetter("orders", "bad", "a")
-	s.deadLetter("refunds", "bad", "r")
-	for _, moved := range []string{"moved 1 of 2", "moved 0 of 1"} {
-		s.run(report.ExitDifference, "", "redrive --url URL --dead-letter dead --topic orders --wait 1ms", moved, "left r")
-	}
+	s.deadLetter("refunds", "bad", "q", "r")
+	const redriveOrders = "redrive --url URL --dead-letter dead --topic orders --wait 1ms"
+	s.run(report.ExitDifference, "", redriveOrders, "moved 1 of 3", "left r")
+	s.run(report.ExitDifference, "", redriveOrders, "moved 0 of 2", "left r")
+	s.run(0, "", deleteDead+" --id q")
+	s.run(report.ExitDifference, "", redriveOrders, "moved 0 of 1", "left r")
 
 	// An ordered quorum queue can't be scanned, so its messages are received.
 	s.run(0, "", "sub --url URL --topic parked --group held --ordered --ensure --wait 1ms")

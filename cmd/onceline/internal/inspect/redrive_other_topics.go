@@ -20,7 +20,7 @@ import (
 // The deprecated "onceline redrive" moves the messages of other topics unless --topic shares the
 // dead-letter topic with them. Some brokers can't report that. After a run has moved the messages of
 // --topic, its repetition would then look like a request to move the rest. So a run that leaves
-// messages records one of them in an empty temporary file.
+// messages records each of them in an empty temporary file.
 
 var resourcePrefix = regexp.MustCompile(`^(arn:.*:|https?://.*/|projects/.*/topics/)`)
 

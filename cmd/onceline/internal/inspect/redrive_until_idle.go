@@ -39,7 +39,6 @@ func (u *UntilIdle) Run(ctx context.Context, c broker.Conn, stdout, stderr io.Wr
 	copies := map[[2]string]bool{} // the ID and Copy of each selected message's copy
 	r, err := p.remove("redrive", "moved", func(o deadletter.Options) (total deadletter.Result, err error) {
 		var selected int64
-		recorded := reported
 		o.Filter.Match = func(m *broker.DeadLetteredMessage) bool {
 			if copies[[2]string{m.ID, m.Copy}] || copies[[2]string{"", m.Copy}] {
 				failedAgain++
@@ -50,9 +49,8 @@ func (u *UntilIdle) Run(ctx context.Context, c broker.Conn, stdout, stderr io.Wr
 			if u.AnySource || !u.isOfOtherTopic(m) {
 				selected++
 				copies[[2]string{m.ID, bridge.ResubmitCopy(&m.Message) + redrive.FailureSuffix(m)}] = true
-			} else if !recorded { // the message may have arrived after the listing
+			} else if !reported {
 				u.recordLeft(m)
-				recorded = true
 			}
 			return true
 		}
