@@ -21,6 +21,7 @@ import (
 const (
 	lockWait, lockPoll = 5 * time.Second, 250 * time.Millisecond
 	fullMarkerExpiry   = 30 * 24 * time.Hour
+	scanInProgress     = "another scan is in progress; try again when it has ended"
 )
 
 // lockScans keeps other scans off the queue, because two scans would split its messages and change

@@ -101,7 +101,11 @@ func (c *conn) ScanDeadLetters(ctx context.Context, e broker.Entity, scan broker
 	case err != nil && err != visitErr:
 		return broker.Errorf(kindOf(err), err, "scan dead letters of %s", e.Subscription)
 	case err == nil && missed != "":
-		return broker.Errorf(broker.ErrIncomplete, nil, "scan dead letters of %s: %s", e.Subscription, missed)
+		var cause error
+		if missed == scanInProgress {
+			cause = broker.ErrConflict
+		}
+		return broker.Errorf(broker.ErrIncomplete, cause, "scan dead letters of %s: %s", e.Subscription, missed)
 	}
 	return err
 }
@@ -125,7 +129,7 @@ func (c *conn) scanQueue(ctx context.Context, e broker.Entity, scan broker.DeadL
 	}
 	unlock := c.lockScans(ctx, e.Subscription)
 	if unlock == nil {
-		return "another scan is in progress; try again when it has ended", context.Cause(ctx)
+		return scanInProgress, context.Cause(ctx)
 	}
 	defer unlock()
 	mayRefresh, takesAll := false, scan.Removes && redrive.RemovalOf(ctx).All

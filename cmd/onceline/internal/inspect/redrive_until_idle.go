@@ -63,7 +63,8 @@ func (u *UntilIdle) Run(ctx context.Context, c broker.Conn, stdout, stderr io.Wr
 			last := !first && total.Done == 0 || total.Refused+total.OtherSource > 0 || source.received
 			total.Scanned, total.Done = total.Scanned+moved-failedAgain, total.Done+moved
 			moved = total.Done
-			if errors.Is(err, broker.ErrIncomplete) || errors.Is(err, broker.ErrConflict) && first { // a crashed run may still hold messages
+			// A crashed run may still hold messages. A conflict that outlasts the first pass is an error.
+			if conflict := errors.Is(err, broker.ErrConflict); conflict && first || !conflict && errors.Is(err, broker.ErrIncomplete) {
 				cli.Warn(p.stderr, "%v", err)
 				err = nil
 			}
