@@ -60,7 +60,7 @@ func (c *Console) changeDeadLetters(r *request) error {
 		return err
 	}
 	p := &repair{Action: r.Form.Get("action"), From: entityName(from), Reason: r.Form.Get("reason"), Topic: strings.TrimSpace(r.Form.Get("topic")),
-		source: r.source, entity: from, client: r.RemoteAddr, strict: !r.Form.Has("unchecked")}
+		source: r.source, entity: from, client: r.RemoteAddr, strict: r.Form.Has("strict")}
 	title := map[string]string{"redrive": "Redriving", "delete": "Deleting"}[p.Action]
 	if title == "" || r.Form.Has("message") == r.Form.Has("all") {
 		return statusErrorf(http.StatusBadRequest, "Select at least one message, then choose Redrive or Delete.")

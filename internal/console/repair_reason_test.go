@@ -91,7 +91,11 @@ func TestRedriveToAnUncheckedGroupNeedsConsent(t *testing.T) {
 		r := newRig(t, console.Options{AllowChanges: true})
 		r.inspector.router = deniedRouter{}
 		r.deadLetter("timeout", "a")
-		r.post(scanPath, "").chooseAll("redrive").confirm("").want(200, "1 message could not be moved", "check that orders/billing")
-		r.post(scanPath, "").chooseAll("redrive").confirm("unchecked=on").want(200, "Redrove 1 message.")
+		page := r.post(scanPath, "").chooseAll("redrive")
+		if len(page.find(`name="(strict)" checked`)) != 1 {
+			t.Error("the form is not strict by default")
+		}
+		page.confirm("strict=on").want(200, "1 message could not be moved", "check that orders/billing")
+		r.post(scanPath, "").chooseAll("redrive").confirm("").want(200, "Redrove 1 message.")
 	})
 }
