@@ -31,8 +31,11 @@ type fakeBroker struct {
 }
 
 func (f *fakeBroker) As(target any) bool {
-	*target.(*broker.Inspector) = f
-	return true
+	i, ok := target.(*broker.Inspector)
+	if ok {
+		*i = f
+	}
+	return ok
 }
 
 func (f *fakeBroker) Backlog(context.Context, broker.Entity) (broker.Backlog, error) {

@@ -3,6 +3,7 @@ package inspect
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -36,10 +37,10 @@ func (u *UntilIdle) usesDeadLetterTopic(ctx context.Context, c broker.Conn) bool
 
 // movesOtherTopics reports whether u.From holds messages of other topics, none of u.Topic, and none
 // that an earlier run has left. If so, it warns.
-func (u *UntilIdle) movesOtherTopics(ctx context.Context, c broker.Conn, stderr io.Writer) bool {
+func (u *UntilIdle) movesOtherTopics(ctx context.Context, c broker.Conn, stderr io.Writer) (bool, error) {
 	var shared bool
 	var other *broker.DeadLetteredMessage
-	_ = deadletter.List(ctx, c, u.From, deadletter.Filter{}, func(m broker.DeadLetteredMessage) bool { // the redrive reports the error
+	err := deadletter.List(ctx, c, u.From, deadletter.Filter{}, func(m broker.DeadLetteredMessage) bool {
 		if u.isOfOtherTopic(&m) {
 			_, err := os.Lstat(u.leftFile(&m))
 			shared, other = shared || err == nil, &m
@@ -50,14 +51,16 @@ func (u *UntilIdle) movesOtherTopics(ctx context.Context, c broker.Conn, stderr 
 	})
 	switch {
 	case other == nil:
-		return false
+		return false, nil // the redrive's own scan reports any error
 	case shared:
 		u.recordLeft(other)
 		cli.Warn(stderr, "don't repeat this command on another machine or days later: it may then move the dead letters of other topics to %s", u.Topic)
-		return false
+		return false, nil
+	case err != nil && !errors.Is(err, broker.ErrIncomplete): // some queues can never be listed whole
+		return false, err
 	}
 	cli.Warn(stderr, "messages that failed in %s are moved to %s", shortLine(other.SourceTopic), u.Topic)
-	return cli.OfferInterrupt(ctx, stderr)
+	return cli.OfferInterrupt(ctx, stderr), nil
 }
 
 func (u *UntilIdle) leftFile(m *broker.DeadLetteredMessage) string {

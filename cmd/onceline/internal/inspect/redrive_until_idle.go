@@ -56,7 +56,9 @@ func (u *UntilIdle) Run(ctx context.Context, c broker.Conn, stdout, stderr io.Wr
 		}
 		for first := true; ; first = false {
 			if moved == 0 && !reported {
-				u.AnySource = u.movesOtherTopics(ctx, c, p.stderr)
+				if u.AnySource, err = u.movesOtherTopics(ctx, c, p.stderr); err != nil {
+					return total, err
+				}
 			}
 			failedAgain, o.AnySource = 0, u.AnySource
 			total, err = deadletter.Redrive(ctx, p.conn, u.From, u.Topic, o)
