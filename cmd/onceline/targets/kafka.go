@@ -214,6 +214,7 @@ func threeKafka(p Progress) conformance.Cluster {
 		Targets: []conformance.Target{group, share}, Disturbances: disturbances,
 		Start: func(ctx context.Context) (*conformance.ClusterInstance, error) {
 			e, err := servers.StartKafkaServer(ctx, servers.KafkaOption(localkafka.Brokers(clusterNodes)), servers.Partitionable(),
+				servers.KafkaRelease("4.2.2"), // earlier releases can lose a confirmed commit (KAF-F-743)
 				servers.KafkaOption(localkafka.Configs(map[string]string{"group.share.record.lock.duration.ms": fmt.Sprint(kafkaServerLease.Milliseconds())})), p.option("kafka-3"))
 			if err != nil {
 				return nil, markAbsentIfNotInstalled(err)
