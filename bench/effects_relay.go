@@ -23,13 +23,16 @@ var relayRows = []effectRow{
 	relayRow("relay-keys", "Relay, 1,000 keys", near, relayLoad{keys: 1000}),
 	relayRow("relay-far", "Relay, 1,000 keys", far, relayLoad{keys: 1000}),
 	relayRow("relay-delayed", "Relay, 1,000 keys, behind delayed rows", near, relayLoad{keys: 1000, delayed: true}),
+	{name: "relay-topics", title: "Relay, 1,000 keys, beside 999 idle topics", metric: publishRate, rtt: near,
+		onceline: relayLoad{keys: 1000, idleTopics: 999}.onceline, byHand: relayLoad{keys: 1000}.onceline, peer: "alone"},
 	{name: "relay-latency", title: "Median time from a commit to the broker, idle relay", metric: latency, rtt: near, onceline: relayLatency},
 }
 
 // A relayLoad describes the messages that wait in the outbox at the start of a relay benchmark.
 type relayLoad struct {
-	keys    int
-	delayed bool // rows that are due in three days precede the backlog
+	keys       int
+	delayed    bool // rows that are due in three days precede the backlog
+	idleTopics int  // further topics, each with a relay and no messages
 }
 
 const relayBacklog = 60_000
@@ -112,6 +115,13 @@ func (l relayLoad) onceline(ctx context.Context, t *effectTrial) (float64, error
 	}
 	if err != nil {
 		return 0, err
+	}
+	for i := range l.idleTopics {
+		unused, err := t.conn.OpenPublisher(ctx, t.entity.Topic)
+		if err != nil {
+			return 0, err
+		}
+		loops = append(loops, dedup.NewRelay(t.db, fmt.Sprint("idle-", i), unused, dedup.RelayOptions{}).Run)
 	}
 	rate, err := t.timed(ctx, n, sent, loops...)
 	return rate, errors.Join(err, t.checkStream(ctx, n))

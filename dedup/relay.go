@@ -256,9 +256,15 @@ func (r *Relay) failed(err error) {
 }
 
 func (r *Relay) verify(ctx context.Context) error {
-	return r.withConnection(ctx, relayhub.Normal, func() error {
-		return withStoreTimeout(ctx, storeTimeout, func(ctx context.Context, _ func()) error { return r.store.VerifyOutbox(ctx) })
-	})
+	check := func() error {
+		return r.withConnection(ctx, relayhub.Normal, func() error {
+			return withStoreTimeout(ctx, storeTimeout, func(ctx context.Context, _ func()) error { return r.store.VerifyOutbox(ctx) })
+		})
+	}
+	if r.hub == nil {
+		return check()
+	}
+	return r.hub.Verify(ctx, check)
 }
 
 // verifyWithRetry verifies the store, and retries until it is reachable or ctx ends.

@@ -55,8 +55,9 @@ type Hub struct {
 	// last returned.
 	Unanswered atomic.Int64
 
-	store Store
-	owner any
+	store         Store
+	owner         any
+	verifications verifications
 
 	mu          sync.Mutex
 	subscribers map[string]map[*Subscriber]struct{} // by topic
@@ -69,7 +70,7 @@ type Hub struct {
 
 // New returns a hub without an owner. It starts no goroutine before the first subscription.
 func New(store Store) *Hub {
-	return &Hub{store: store, subscribers: map[string]map[*Subscriber]struct{}{}}
+	return &Hub{store: store, verifications: verifications{lock: make(chan struct{}, 1)}, subscribers: map[string]map[*Subscriber]struct{}{}}
 }
 
 // Store returns the hub's store.
