@@ -29,6 +29,7 @@ var repairRules = []struct {
 	{"no-loss", groupGetsEveryCopy},
 	{"one-group", redriveReachesOnlyItsGroup},
 	{"order", otherMessagesStayUnchanged},
+	{"key-order", keyKeepsItsOrder},
 	{"live-topic", liveTopicIsNotCopied},
 	{"final", removedMessagesStayRemoved},
 }
@@ -116,15 +117,14 @@ func (s *repair) send(topic string, ms ...broker.Message) {
 }
 
 // wantHandled runs a consumer, and checks the sorted bodies that it handles. The consumer stops when
-// it has the expected number, and a mark that was published after them.
-func (s *repair) wantHandled(e broker.Entity, fail bool, want ...string) {
+// it has the expected number, and a mark that was published after them. It returns the unsorted bodies.
+func (s *repair) wantHandled(e broker.Entity, fail bool, want ...string) (got []string) {
 	s.Helper()
 	s.marks++
 	mark := fmt.Sprint("mark", s.marks)
 	s.send(e.Topic, broker.Message{ID: mark, Key: "k"})
 	ctx, stop := context.WithTimeout(s.Context(), 3*time.Minute)
 	defer stop()
-	var got []string
 	marked := false
 	r := at.Subscribe(s, s.conn, e)
 	defer at.Close(s, r)
@@ -139,8 +139,8 @@ func (s *repair) wantHandled(e broker.Entity, fail bool, want ...string) {
 		}
 		return err
 	}, broker.ConsumeOptions{Workers: 1, ErrorHook: func(error) {}}))
-	slices.Sort(got)
-	s.want("handled by "+e.Group, fmt.Sprint(got), fmt.Sprint(want))
+	s.want("handled by "+e.Group, fmt.Sprint(slices.Sorted(slices.Values(got))), fmt.Sprint(want))
+	return got
 }
 
 func orders(ids ...string) (ms []broker.Message) {
@@ -249,6 +249,23 @@ func otherMessagesStayUnchanged(s *repair) {
 	_, _ = deadletter.Delete(ctx, s.conn, s.dead, deadletter.Options{Filter: deadletter.Filter{IDs: []string{"m4"}},
 		Report: func(*broker.DeadLetteredMessage, error) { interrupt() }})
 	check("an interrupted delete", "m4")
+}
+
+// A key whose messages all fail in a burst is redriven in its original order.
+func keyKeepsItsOrder(s *repair) {
+	var ids []string
+	for i := range 100 {
+		ids = append(ids, fmt.Sprintf("%02d", i))
+	}
+	for _, m := range orders(ids...) {
+		s.send(s.orders.Topic, m)
+	}
+	s.wantHandled(s.orders, true, ids...)
+	_, err := deadletter.Redrive(s.ctx(), s.conn, s.dead, s.orders.Topic, deadletter.Options{})
+	s.supports(true, err)
+	if got := s.wantHandled(s.orders, false, ids...); s.orders.Ordered && s.emulator != "pubsub" {
+		s.want("order", fmt.Sprint(got), fmt.Sprint(ids))
+	}
 }
 
 // A removal from a live group may be refused, and then its dry run is refused too.
