@@ -193,6 +193,10 @@ func (c *conn) As(target any) bool {
 		*r = c
 		return true
 	}
+	if r, ok := target.(*redrive.Resolver); ok && r != nil {
+		*r = c.resolve
+		return true
+	}
 	return healthView{c.monitor, &c.gate, c}.as(target) || c.driver.As(target)
 }
 

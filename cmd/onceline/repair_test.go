@@ -118,3 +118,21 @@ func TestDeprecatedRedriveFailsWhileAnotherScanRuns(t *testing.T) {
 		t.Errorf("the redrive ran: %t; listing error: %v", ran, err)
 	}
 }
+
+func TestDeprecatedRedriveRecognizesASharedQueueByItsNativeName(t *testing.T) {
+	t.Parallel()
+	for query, name := range map[string]string{"&fifo=true": "dead.fifo", "&fanout=sns": "dead_dead-letters"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			stack, err := localstack.Start(t.Context(), "sqs")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer stack.Close(context.Background())
+			s := shell{t, stack.URL("sqs") + query}
+			s.run(0, "", "sub --url URL --topic orders --group billing --dead-letter dead --ensure --wait 1ms")
+			s.deadLetter("refunds", "bad", "r")
+			s.run(report.ExitDifference, "", "redrive --url URL --topic orders --wait 1ms --subscription "+name, "moved 0 of 1", "left r")
+		})
+	}
+}

@@ -26,6 +26,9 @@ type Router interface {
 	RedriveRoute(ctx context.Context, m *broker.DeadLetteredMessage, topic string) (Route, error)
 }
 
+// Resolver returns e with the native name of its group in Subscription. broker.Conn.As provides it.
+type Resolver func(e broker.Entity) (broker.Entity, error)
+
 // Route is the way back to one group. The zero Route publishes to the topic, for all its groups.
 type Route struct {
 	// Queue, if set, is the group's own queue. Its publisher is opened with [Direct].

@@ -23,16 +23,29 @@ import (
 // --topic, its repetition would then look like a request to move the rest. So a run that leaves
 // messages records each of them in an empty temporary file.
 
-var resourcePrefix = regexp.MustCompile(`^(arn:.*:|https?://.*/|projects/.*/topics/)`)
+var resourcePrefix = regexp.MustCompile(`^(arn:.*:|https?://.*/|projects/.*/(topics|subscriptions)/)`)
+
+// baseName returns the name in an ARN, URL or resource path, without the suffix of a FIFO queue.
+func baseName(resource string) string {
+	return strings.TrimSuffix(resourcePrefix.ReplaceAllString(resource, ""), ".fifo")
+}
 
 func (u *UntilIdle) isOfOtherTopic(m *broker.DeadLetteredMessage) bool {
-	name := strings.TrimSuffix(resourcePrefix.ReplaceAllString(u.Topic, ""), ".fifo")
-	return m.SourceTopic != "" && m.SourceTopic != u.Topic && strings.TrimSuffix(m.SourceTopic, ".fifo") != name
+	return m.SourceTopic != "" && m.SourceTopic != u.Topic && strings.TrimSuffix(m.SourceTopic, ".fifo") != baseName(u.Topic)
 }
 
 // usesDeadLetterTopic reports whether the broker lists a group of u.Topic that dead-letters to u.From.
 func (u *UntilIdle) usesDeadLetterTopic(ctx context.Context, c broker.Conn) bool {
-	return slices.ContainsFunc(GroupsOf(ctx, c, u.Topic), func(e broker.Entity) bool { return e.DeadLetter != "" && e.DeadLetter == u.From.Topic })
+	return slices.ContainsFunc(GroupsOf(ctx, c, u.Topic), func(e broker.Entity) bool {
+		var resolve redrive.Resolver
+		if e.DeadLetter == "" {
+			return false
+		} else if u.From.Subscription == "" || !c.As(&resolve) {
+			return e.DeadLetter == u.From.Topic
+		}
+		dead, err := resolve(e.DeadLetters())
+		return err == nil && baseName(dead.Subscription) == baseName(u.From.Subscription)
+	})
 }
 
 // movesOtherTopics reports whether u.From holds messages of other topics, none of u.Topic, and none
