@@ -1,12 +1,9 @@
 package kafka
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"math/rand/v2"
 	"os"
@@ -24,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
+	"github.com/onceline/onceline/internal/process"
 	"github.com/onceline/onceline/localstack"
 )
 
@@ -48,37 +46,16 @@ type loopCase struct {
 
 // member is a process that is started anew when it has ended.
 type member struct {
+	*process.Child
 	n      int
-	cmd    *exec.Cmd
-	stdin  io.WriteCloser
-	stderr *tail
-	over   chan struct{} // closed when cmd has ended
-	err    error
+	output []string  // the latest lines; read them only after Done
 	step   string    // where it is to kill itself
 	due    time.Time // when it is killed, if it hasn't come to its step
 	frozen time.Time // when it goes on
 }
 
-// tail is the end of what was written to it.
-type tail struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (w *tail) Write(p []byte) (int, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.b.Len() > 1<<20 {
-		w.b.Next(w.b.Len() / 2)
-	}
-	return w.b.Write(p)
-}
-
-func (w *tail) String() string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.b.String()
-}
+// keptLines limits the output that is kept of each member.
+const keptLines = 20000
 
 // TestTxnLoopKilled: three processes run the loop over one group and are killed at
 // random steps of it, and stopped for longer than their session; answers are lost. A
@@ -195,29 +172,16 @@ func (c *loopCase) String() string {
 func (c *loopCase) transactorID(m *member) string { return fmt.Sprintf("x-%s-%d", c.in, m.n) }
 
 func (c *loopCase) start(t *testing.T, m *member) {
-	exe, err := os.Executable()
+	*m = member{n: m.n}
+	config := memberConfig{Address: c.Address(), In: c.in, Out: c.out, Group: c.group, ID: c.transactorID(m),
+		Session: c.session, Batch: 40, NextGen: c.nextGen}
+	var err error
+	m.Child, err = process.Start(memberEnv, config, func(line []byte) {
+		m.output = append(m.output[max(0, len(m.output)+1-keptLines):], string(line))
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, err := json.Marshal(memberConfig{Address: c.Address(), In: c.in, Out: c.out, Group: c.group, ID: c.transactorID(m),
-		Session: c.session, Batch: 40, NextGen: c.nextGen})
-	if err != nil {
-		t.Fatal(err)
-	}
-	m.cmd, m.stderr, m.over, m.step = exec.Command(exe), &tail{}, make(chan struct{}), ""
-	m.due, m.frozen = time.Time{}, time.Time{}
-	m.cmd.Env = append(os.Environ(), memberEnv+"="+string(text))
-	m.cmd.Stderr = m.stderr
-	if m.stdin, err = m.cmd.StdinPipe(); err != nil {
-		t.Fatal(err)
-	}
-	if err := m.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	go func(cmd *exec.Cmd, over chan struct{}) {
-		m.err = cmd.Wait()
-		close(over)
-	}(m.cmd, m.over)
 }
 
 // feed publishes the inputs.
@@ -283,7 +247,7 @@ func (c *loopCase) disturb(t *testing.T) {
 	m := free[rand.IntN(len(free))]
 	if c.killed > c.frozen*3 && len(free) == len(c.members) {
 		// It stands still for longer than its session, and then doesn't know it.
-		if err := m.cmd.Process.Signal(syscall.SIGSTOP); err == nil {
+		if err := m.Freeze(t.Context()); err == nil {
 			c.frozen++
 			m.frozen = time.Now().Add(3 * c.session / 2)
 		}
@@ -302,7 +266,7 @@ func (c *loopCase) disturb(t *testing.T) {
 		delay = time.Duration(rand.Int64N(int64(8 * time.Millisecond)))
 	}
 	m.step = step
-	_, _ = fmt.Fprintln(m.stdin, step, int64(delay))
+	_ = m.Send(fmt.Sprintf("%s %d", step, delay))
 	m.due = time.Now().Add(max(c.every, time.Second)) // one that has nothing to do doesn't come to it
 }
 
@@ -312,24 +276,24 @@ func (c *loopCase) revive(t *testing.T) {
 	now := time.Now()
 	for _, m := range c.members {
 		if !m.frozen.IsZero() && now.After(m.frozen) {
-			_ = m.cmd.Process.Signal(syscall.SIGCONT)
+			m.Thaw()
 			m.frozen = time.Time{}
 		}
 		if !m.due.IsZero() && now.After(m.due) && !m.ended() {
 			m.step = "anywhere"
-			_ = m.cmd.Process.Kill()
-			<-m.over
+			m.Kill()
+			<-m.Done()
 		}
 		if !m.ended() {
 			continue
 		}
 		var exit *exec.ExitError
-		if status, ok := m.cmd.ProcessState.Sys().(syscall.WaitStatus); ok && errors.As(m.err, &exit) && status.Signal() == syscall.SIGKILL && m.step != "" {
+		if errors.As(m.Err(), &exit) && exit.Sys().(syscall.WaitStatus).Signal() == syscall.SIGKILL && m.step != "" {
 			c.killed++
 			c.steps[m.step]++
 		} else {
 			c.ended++
-			t.Logf("member %d ended by itself: %v: %s", m.n, m.err, last(m.stderr.String(), 5))
+			t.Logf("member %d ended by itself: %v: %s", m.n, m.Err(), m.lastLines(5))
 			if c.ended > 3+c.frozen {
 				t.Fatalf("members end by themselves: %s", c)
 			}
@@ -340,24 +304,25 @@ func (c *loopCase) revive(t *testing.T) {
 
 func (m *member) ended() bool {
 	select {
-	case <-m.over:
+	case <-m.Done():
 		return true
 	default:
 		return false
 	}
 }
 
-func last(text string, lines int) string {
-	all := strings.Split(strings.TrimSpace(text), "\n")
-	return strings.Join(all[max(0, len(all)-lines):], "\n")
+// lastLines waits for the member to exit, and returns the last n lines of its output.
+func (m *member) lastLines(n int) string {
+	<-m.Done()
+	return strings.Join(m.output[max(0, len(m.output)-n):], "\n")
 }
 
 // stop ends all members at once.
 func (c *loopCase) stop() {
 	for _, m := range c.members {
-		if m != nil && m.cmd != nil && m.cmd.Process != nil {
-			_ = m.cmd.Process.Kill()
-			<-m.over
+		if m != nil && m.Child != nil {
+			m.Kill()
+			<-m.Done()
 		}
 	}
 }
@@ -365,16 +330,16 @@ func (c *loopCase) stop() {
 // release ends all members gracefully.
 func (c *loopCase) release(t *testing.T) {
 	for _, m := range c.members {
-		_ = m.cmd.Process.Signal(syscall.SIGCONT)
-		_ = m.stdin.Close()
+		m.Thaw()
+		m.CloseInput()
 	}
 	for _, m := range c.members {
 		select {
-		case <-m.over:
+		case <-m.Done():
 			// One that was to kill itself may still have come to its step.
-			if m.err != nil && m.step == "" {
-				t.Errorf("member %d: %v: %s", m.n, m.err, last(m.stderr.String(), 20))
-			} else if m.err != nil { // abort what it left open, as a restart would
+			if m.Err() != nil && m.step == "" {
+				t.Errorf("member %d: %v: %s", m.n, m.Err(), m.lastLines(20))
+			} else if m.Err() != nil { // abort what it left open, as a restart would
 				c.open(t, c.dial(t), c.transactorID(m))
 			}
 		case <-time.After(at.Timeout):
@@ -385,13 +350,12 @@ func (c *loopCase) release(t *testing.T) {
 
 // trace makes a member print its stacks, which ends it.
 func (c *loopCase) trace(m *member) string {
-	_ = m.cmd.Process.Signal(syscall.SIGCONT)
-	_ = m.cmd.Process.Signal(syscall.SIGQUIT)
-	select {
-	case <-m.over:
-	case <-time.After(10 * time.Second):
+	m.Thaw()
+	if !m.ended() {
+		_ = syscall.Kill(m.PID(), syscall.SIGQUIT)
 	}
-	return m.stderr.String()
+	defer time.AfterFunc(10*time.Second, m.Kill).Stop()
+	return m.lastLines(keptLines)
 }
 
 // stalled shows where a loop hangs that makes no progress.

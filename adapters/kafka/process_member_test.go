@@ -3,11 +3,11 @@ package kafka
 import (
 	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
 	"os"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"syscall"
@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/process"
 )
 
 // memberEnv makes the test binary a member of a loop: a process that runs
@@ -69,24 +70,19 @@ func die() {
 }
 
 func runIfMember() {
-	text := os.Getenv(memberEnv)
-	if text == "" {
-		return
-	}
-	var c memberConfig
-	err := json.Unmarshal([]byte(text), &c)
-	if err == nil {
-		ctx, stop := context.WithCancel(context.Background())
-		if err = c.run(ctx, stop); ctx.Err() != nil && errors.Is(err, context.Canceled) {
-			err = nil // told to end as it began
+	process.RunIfChild(memberEnv, func(c memberConfig) error {
+		// The parent keeps only the start of standard error, so logs and stack traces go to standard output.
+		if err := debug.SetCrashOutput(os.Stdout, debug.CrashOptions{}); err != nil {
+			return err
 		}
-		stop()
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-	os.Exit(0)
+		ctx, stop := context.WithCancel(context.Background())
+		defer stop()
+		err := c.run(ctx, stop)
+		if ctx.Err() != nil && errors.Is(err, context.Canceled) {
+			return nil // the member was stopped while it started
+		}
+		return err
+	}, func(err error) { fmt.Fprintln(os.Stderr, err) })
 }
 
 // run is the life of a member; it calls stop when its stdin has ended.
@@ -105,7 +101,7 @@ func (c memberConfig) run(ctx context.Context, stop context.CancelFunc) error {
 	// Also if it is told to end meanwhile, it opens its ID: that aborts what its killed
 	// predecessor left open.
 	starting := context.WithoutCancel(ctx)
-	conn, err := New(starting, Options{Session: c.Session, NextGen: c.NextGen, Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)), Client: []kgo.Opt{
+	conn, err := New(starting, Options{Session: c.Session, NextGen: c.NextGen, Logger: slog.New(slog.NewTextHandler(os.Stdout, nil)), Client: []kgo.Opt{
 		kgo.SeedBrokers(c.Address), kgo.DisableClientMetrics(), kgo.FetchMaxWait(100 * time.Millisecond), kgo.MetadataMinAge(50 * time.Millisecond),
 		// The model waits for a member that died as it joined as long as a rebalance may
 		// take, by default a minute.
@@ -128,7 +124,7 @@ func (c memberConfig) run(ctx context.Context, stop context.CancelFunc) error {
 		f.at("handled")
 		return out, nil
 	}, broker.ProcessOptions{Batch: c.Batch, Backoff: broker.Backoff{Min: 5 * time.Millisecond, Max: 100 * time.Millisecond}, ErrorHook: func(err error) {
-		fmt.Fprintln(os.Stderr, time.Now().Format("05.000"), strings.SplitN(err.Error(), "\n", 2)[0])
+		fmt.Println(time.Now().Format("05.000"), strings.SplitN(err.Error(), "\n", 2)[0])
 	}})
 	end, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
