@@ -80,6 +80,7 @@ var rules = []struct{ packages, imports string }{
 	{"internal/testing/servertest", "localstack/..."},
 	{"dedup/mysql dedup/postgres dedup/sqlite dedup/redis dedup/otel", "broker dedup dedup/internal/... internal/claimfirst internal/sqlstore external"},
 	{"dedup/audit", "internal/input"},
+	{"dedup/internal/storetest", "broker dedup dedup/internal/relayhub internal/origin internal/process"},
 	{"dedup/...", "broker dedup internal/claimfirst dedup/internal/interrupt dedup/internal/relayhub internal/idshape internal/origin internal/receiveloop internal/sleep"},
 	{"bridge pipeline", "broker broker/boundary dedup internal/handover internal/origin internal/receiveloop internal/redrive internal/sleep"},
 	{"pipeline/otel", "pipeline external"},

@@ -1,52 +1,45 @@
 package postgres_test
 
 import (
-	"bufio"
 	"context"
 	"fmt"
-	"io"
 	"math/rand/v2"
-	"os"
-	"os/exec"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/postgres"
+	"github.com/onceline/onceline/internal/process"
 )
 
-// Where a process that is a consumer finds its database.
-const (
-	consumerURL    = "ONCELINE_POSTGRES_CONSUMER_URL"
-	consumerSchema = "ONCELINE_POSTGRES_CONSUMER_SCHEMA"
-	consumerIdle   = "ONCELINE_POSTGRES_CONSUMER_IDLE"
-)
+const consumerVariable = "ONCELINE_POSTGRES_CONSUMER"
+
+// consumerTask configures the store of a consumer process.
+type consumerTask struct {
+	URL, Schema string
+	Idle        time.Duration
+}
 
 var consumed = series("m", 1000)
 
 // consume is what a consumer's process does: it applies all messages from the first,
 // as after a restart that has lost its acks, until each may be acked; in batches, by
 // a pipeline or one after the other.
-func consume() error {
+func consume(task consumerTask) error {
 	ctx := context.Background()
-	config, err := pgx.ParseConfig(os.Getenv(consumerURL))
+	config, err := pgx.ParseConfig(task.URL)
 	if err != nil {
 		return err
 	}
 	p := &pool{config, make(chan *pgx.Conn, 1)}
 	p.free <- nil
-	idle, err := time.ParseDuration(os.Getenv(consumerIdle))
-	if err != nil {
-		return err
-	}
-	s, err := postgres.New(p, postgres.Options{Schema: os.Getenv(consumerSchema), IdleTimeout: idle})
+	s, err := postgres.New(p, postgres.Options{Schema: task.Schema, IdleTimeout: task.Idle})
 	if err != nil {
 		return err
 	}
 	in := dedup.New[pgx.Tx](s, "c", dedup.Options{})
-	query := insert(os.Getenv(consumerSchema))
-	fmt.Println("started")
+	query := insert(task.Schema)
 	for todo := consumed; len(todo) > 0; {
 		n := min(1+rand.IntN(20), len(todo))
 		var results []dedup.Result
@@ -70,41 +63,33 @@ func consume() error {
 		}
 		todo = append(open, todo[n:]...)
 	}
-	fmt.Println("done")
 	return nil
 }
 
-// consumer is such a process.
-type consumer struct {
-	cmd  *exec.Cmd
-	out  io.Closer
-	line *bufio.Scanner
-}
-
 // startConsumer starts a process whose session ends when it is idle that long in a transaction.
-func startConsumer(t *testing.T, url, schema string, idle time.Duration) *consumer {
+func startConsumer(t *testing.T, url, schema string, idle time.Duration) *process.Child {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), os.Args[0])
-	cmd.Env = append(os.Environ(), consumerURL+"="+url, consumerSchema+"="+schema, consumerIdle+"="+idle.String())
-	cmd.Stderr = os.Stderr
-	out, err := cmd.StdoutPipe()
+	c, err := process.Start(consumerVariable, consumerTask{url, schema, idle}, func([]byte) {})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	c := &consumer{cmd, out, bufio.NewScanner(out)}
-	if !c.line.Scan() || c.line.Text() != "started" {
-		t.Fatalf("the consumer says %q", c.line.Text())
-	}
+	t.Cleanup(func() { c.Kill(); <-c.Done() })
 	return c
 }
 
-// ends waits for the process and reports whether it was done.
-func (c *consumer) ends() bool {
-	done := c.line.Scan() && c.line.Text() == "done"
-	return c.cmd.Wait() == nil && done
+// awaitEffects waits until more than n messages have effects. The consumer must not exit before.
+func awaitEffects(t *testing.T, c *process.Child, p *pool, schema string, n int) {
+	t.Helper()
+	for exited := false; effectsOnce(t, p, schema) == n; {
+		if exited {
+			t.Fatalf("the consumer exited without a new effect: %v", c.Err())
+		}
+		select {
+		case <-c.Done():
+			exited = true
+		default:
+		}
+	}
 }
 
 // effectsOnce checks that no message has two effects, and returns how many have one.
@@ -131,17 +116,16 @@ func TestConsumerKilled(t *testing.T) {
 	killed := 0
 	for n := 0; killed < 5 && n < len(consumed); {
 		c := startConsumer(t, db.URL(), schema, time.Hour)
-		for before := n; n == before; { // so that it is in the middle
-			n = effectsOnce(t, p, schema)
-		}
-		_ = c.cmd.Process.Kill()
-		if !c.ends() {
+		awaitEffects(t, c, p, schema, n)
+		c.Kill()
+		if err := c.Err(); err != nil {
+			t.Log(err)
 			killed++
 		}
 		n = effectsOnce(t, p, schema)
 	}
-	done := startConsumer(t, db.URL(), schema, time.Hour).ends()
-	if n := effectsOnce(t, p, schema); !done || n != len(consumed) || killed == 0 {
-		t.Errorf("after %d kills %d messages have effects, want %d", killed, n, len(consumed))
+	err := startConsumer(t, db.URL(), schema, time.Hour).Err()
+	if n := effectsOnce(t, p, schema); err != nil || n != len(consumed) || killed == 0 {
+		t.Errorf("after %d kills %d messages have effects, want %d: %v", killed, n, len(consumed), err)
 	}
 }

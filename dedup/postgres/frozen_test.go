@@ -3,7 +3,6 @@
 package postgres_test
 
 import (
-	"syscall"
 	"testing"
 	"time"
 
@@ -19,23 +18,20 @@ func TestConsumerFrozen(t *testing.T) {
 	for round := range 3 {
 		_, schema := open(t, p, postgres.Options{})
 		frozen := startConsumer(t, db.URL(), schema, 200*time.Millisecond) // it retries after each lost session
-		for effectsOnce(t, p, schema) == 0 {                               // so that it is in the middle
-		}
-		if err := frozen.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
+		awaitEffects(t, frozen, p, schema, 0)
+		if err := frozen.Freeze(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		before := effectsOnce(t, p, schema)
-		if !startConsumer(t, db.URL(), schema, time.Hour).ends() {
-			t.Error("the one that took over was not done")
+		if err := startConsumer(t, db.URL(), schema, time.Hour).Err(); err != nil {
+			t.Errorf("the consumer that took over failed: %v", err)
 		}
 		if n := effectsOnce(t, p, schema); n != len(consumed) {
 			t.Errorf("%d messages have effects, want %d", n, len(consumed))
 		}
-		if err := frozen.cmd.Process.Signal(syscall.SIGCONT); err != nil {
-			t.Fatal(err)
-		}
-		if !frozen.ends() {
-			t.Error("the one that was frozen was not done")
+		frozen.Thaw()
+		if err := frozen.Err(); err != nil {
+			t.Errorf("the consumer that was frozen failed: %v", err)
 		}
 		effectsOnce(t, p, schema)
 		t.Logf("round %d: frozen after %d of %d", round, before, len(consumed))

@@ -5,17 +5,12 @@ import (
 	"os"
 	"testing"
 
+	"github.com/onceline/onceline/internal/process"
 	"go.uber.org/goleak"
 )
 
 func TestMain(m *testing.M) {
-	if os.Getenv(consumerURL) != "" {
-		if err := consume(); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
-		return
-	}
+	process.RunIfChild(consumerVariable, consume, func(err error) { fmt.Fprintln(os.Stderr, err) })
 	if os.Getenv(relayURL) != "" {
 		if err := relay(); err != nil {
 			fmt.Fprintln(os.Stderr, err)

@@ -5,22 +5,23 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"testing"
 	"time"
 
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/redis"
+	"github.com/onceline/onceline/internal/process"
 	"github.com/redis/rueidis"
 )
 
-// consumerURL names the server for a process that handles one message and stops where
-// consumerStop says, until it gets a line.
-const (
-	consumerURL   = "ONCELINE_REDIS_CONSUMER"
-	consumerStop  = "ONCELINE_REDIS_CONSUMER_STOP"
-	consumerLease = "ONCELINE_REDIS_CONSUMER_LEASE"
-)
+const consumerVariable = "ONCELINE_REDIS_CONSUMER"
+
+// consumerTask configures a process that handles one message. At the point Stop, the process
+// waits for a line of input.
+type consumerTask struct {
+	URL, Stop string
+	Lease     time.Duration
+}
 
 // destination is what effects go to: a counter for each message, which refuses a fence
 // that is lower than one it has seen.
@@ -39,9 +40,9 @@ func apply(ctx context.Context, client rueidis.Client, id string, fence int64) (
 }
 
 // consume is what the process does.
-func consume() error {
+func consume(task consumerTask) error {
 	ctx := context.Background()
-	option, err := rueidis.ParseURL(os.Getenv(consumerURL))
+	option, err := rueidis.ParseURL(task.URL)
 	if err != nil {
 		return err
 	}
@@ -57,17 +58,13 @@ func consume() error {
 	}
 	in := bufio.NewScanner(os.Stdin)
 	stop := func(where string) {
-		if where == os.Getenv(consumerStop) {
+		if where == task.Stop {
 			fmt.Println(where)
 			in.Scan()
 		}
 	}
-	lease, err := time.ParseDuration(os.Getenv(consumerLease))
-	if err != nil {
-		return err
-	}
 	stop("before claim")
-	l := dedup.NewLease(s, "c", dedup.LeaseOptions{Lease: lease})
+	l := dedup.NewLease(s, "c", dedup.LeaseOptions{Lease: task.Lease})
 	var outcome dedup.Outcome
 	for began := false; !began && !outcome.OK(); { // a short lease can end before the effect begins
 		outcome, _, err = l.Once(ctx, byID("m"), func(ctx context.Context, fence int64) ([]byte, error) {
@@ -83,31 +80,24 @@ func consume() error {
 	return nil
 }
 
-// startConsumer runs the process until it stops there.
-func startConsumer(t *testing.T, url, where string, lease time.Duration) (cmd *exec.Cmd, lines *bufio.Scanner, goOn func()) {
+// startConsumer runs the process until it stops there, and returns its further output.
+func startConsumer(t *testing.T, url, where string, lease time.Duration) (*process.Child, <-chan string) {
 	t.Helper()
-	cmd = exec.CommandContext(t.Context(), os.Args[0])
-	cmd.Env = append(os.Environ(), consumerURL+"="+url, consumerStop+"="+where, consumerLease+"="+lease.String())
-	cmd.Stderr = os.Stderr
-	out, err := cmd.StdoutPipe()
+	lines := make(chan string, 2) // a consumer prints at most two lines
+	child, err := process.Start(consumerVariable, consumerTask{url, where, lease}, func(line []byte) { lines <- string(line) })
 	if err != nil {
 		t.Fatal(err)
 	}
-	stdin, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
+	t.Cleanup(child.Kill)
+	go func() {
+		defer close(lines)
+		<-child.Done()
+	}()
+	if line := <-lines; line != where {
+		child.Kill()
+		t.Fatalf("the consumer printed %q: %v", line, child.Err())
 	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	if lines = bufio.NewScanner(out); !lines.Scan() || lines.Text() != where {
-		t.Fatalf("the consumer says %q", lines.Text())
-	}
-	return cmd, lines, func() {
-		if _, err := fmt.Fprintln(stdin); err != nil {
-			t.Error(err)
-		}
-	}
+	return child, lines
 }
 
 // endLeases sets the end of each held record's lease to the past.
@@ -152,14 +142,11 @@ func TestCaseCrashPoints(t *testing.T) {
 	} {
 		t.Run(where, func(t *testing.T) {
 			do(t, client, "FLUSHALL")
-			cmd, lines, _ := startConsumer(t, db.URL(), where, time.Hour)
-			if err := cmd.Process.Kill(); err != nil {
-				t.Fatal(err)
+			child, lines := startConsumer(t, db.URL(), where, time.Hour)
+			child.Kill()
+			for line := range lines {
+				t.Errorf("after it was killed the consumer printed %q", line)
 			}
-			for lines.Scan() {
-				t.Errorf("after it was killed the consumer says %q", lines.Text())
-			}
-			_ = cmd.Wait()
 			if want.waits {
 				reserve(t, l, "m", dedup.Held)
 				do(t, client, "EVAL", endLeases, "0")

@@ -4,7 +4,6 @@ package redis_test
 
 import (
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -19,19 +18,19 @@ func TestCaseFrozen(t *testing.T) {
 	db := start(t)
 	client := connect(t, db)
 	l := dedup.NewLease(open(t, client, redis.Options{}), "c", dedup.LeaseOptions{Lease: time.Hour})
-	cmd, lines, goOn := startConsumer(t, db.URL(), "after claim", 500*time.Millisecond)
-	if err := cmd.Process.Signal(syscall.SIGSTOP); err != nil {
+	child, lines := startConsumer(t, db.URL(), "after claim", 500*time.Millisecond)
+	if err := child.Freeze(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	handled(t, l, client, dedup.Applied) // waits for the end of the lease
-	if err := cmd.Process.Signal(syscall.SIGCONT); err != nil {
+	child.Thaw()
+	if err := child.Send(""); err != nil {
 		t.Fatal(err)
 	}
-	goOn()
-	if !lines.Scan() || !strings.HasPrefix(lines.Text(), "outcome: unknown") || !strings.Contains(lines.Text(), "lease lost") || !strings.Contains(lines.Text(), "the destination refuses the fence") {
-		t.Errorf("the consumer says %q", lines.Text())
+	if line := <-lines; !strings.HasPrefix(line, "outcome: unknown") || !strings.Contains(line, "lease lost") || !strings.Contains(line, "the destination refuses the fence") {
+		t.Errorf("the consumer printed %q", line)
 	}
-	if err := cmd.Wait(); err != nil {
+	if err := child.Err(); err != nil {
 		t.Error(err)
 	}
 	handled(t, l, client, dedup.Duplicate)

@@ -1,40 +1,39 @@
 package sqlite_test
 
 import (
-	"bufio"
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"testing"
 
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/sqlite"
+	"github.com/onceline/onceline/internal/process"
 )
 
 const (
-	crashChild = "ONCELINE_SQLITE_CRASH_CHILD" // the child's database
-	crashPoint = "ONCELINE_SQLITE_CRASH_POINT" // where it waits to be killed
-
+	crashChild    = "ONCELINE_SQLITE_CRASH_CHILD"
 	crashMessages = 40
 )
 
+// crashTask names the child's database, and the point at which the child waits to be killed.
+type crashTask struct{ Path, Point string }
+
 // applyAll is the child. It applies all messages from the first, like a consumer that has lost
 // its acks, in batches of ten.
-func applyAll(path string) error {
+func applyAll(task crashTask) error {
 	ctx := context.Background()
-	s, err := sqlite.Open(ctx, path, sqlite.Options{})
+	s, err := sqlite.Open(ctx, task.Path, sqlite.Options{})
 	if err != nil {
 		return err
 	}
 	defer s.Close()
 	reach := func(point string) {
-		if point == os.Getenv(crashPoint) {
+		if point == task.Point {
 			fmt.Println(point)
 			_, _ = io.Copy(io.Discard, os.Stdin)
 		}
@@ -67,17 +66,17 @@ func TestKilled(t *testing.T) {
 		point   string
 		applied int
 	}{{"effect 14", 10}, {"effect 29", 20}, {"commit 20", 30}, {"", crashMessages}} {
-		cmd := exec.CommandContext(t.Context(), os.Args[0])
-		cmd.Env, cmd.Stderr = append(os.Environ(), crashChild+"="+path, crashPoint+"="+c.point), os.Stderr
-		_, inErr := cmd.StdinPipe()
-		out, outErr := cmd.StdoutPipe()
-		if err := errors.Join(inErr, outErr, cmd.Start()); err != nil {
+		reached := make(chan struct{})
+		child, err := process.Start(crashChild, crashTask{path, c.point}, func([]byte) { close(reached) })
+		if err != nil {
 			t.Fatal(err)
 		}
-		if bufio.NewScanner(out).Scan() {
-			_ = cmd.Process.Kill()
+		select {
+		case <-reached:
+			child.Kill()
+		case <-child.Done():
 		}
-		if err := cmd.Wait(); (err == nil) != (c.point == "") {
+		if err := child.Err(); (err == nil) != (c.point == "") {
 			t.Fatalf("%q: the child ended with %v", c.point, err)
 		}
 		got, err := ledger(t.Context(), s.DB())

@@ -5,17 +5,12 @@ import (
 	"os"
 	"testing"
 
+	"github.com/onceline/onceline/internal/process"
 	"go.uber.org/goleak"
 )
 
 func TestMain(m *testing.M) {
-	if path := os.Getenv(crashChild); path != "" {
-		if err := applyAll(path); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
-		return
-	}
+	process.RunIfChild(crashChild, applyAll, func(err error) { fmt.Fprintln(os.Stderr, err) })
 	if os.Getenv(relayFile) != "" {
 		if err := relay(); err != nil {
 			fmt.Fprintln(os.Stderr, err)

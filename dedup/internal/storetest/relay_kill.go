@@ -1,14 +1,12 @@
 package storetest
 
 import (
-	"bufio"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -17,6 +15,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/internal/process"
 )
 
 // RelayKills tests an outbox by adding messages while it kills and restarts the relay
@@ -35,13 +34,17 @@ type RelayKills[T any] struct {
 }
 
 // relayBroker is the environment variable that passes the broker's URL to a
-// relay process.
+// relay process, as JSON.
 const relayBroker = "ONCELINE_RELAY_BROKER"
 
 // RunRelay relays a store's topic "orders" until the process is killed. It runs in the
 // processes that [RelayKills] starts, and sets the batch size and the timeouts itself.
 func RunRelay(ctx context.Context, s dedup.OutboxStore, o dedup.RelayOptions) error {
-	conn, err := broker.Open(ctx, os.Getenv(relayBroker))
+	var url string
+	if err := json.Unmarshal([]byte(os.Getenv(relayBroker)), &url); err != nil {
+		return err
+	}
+	conn, err := broker.Open(ctx, url)
 	if err != nil {
 		return err
 	}
@@ -55,12 +58,25 @@ func RunRelay(ctx context.Context, s dedup.OutboxStore, o dedup.RelayOptions) er
 	return dedup.NewRelay(s, "orders", to, o).Run(ctx)
 }
 
-func (k RelayKills[T]) start(t *testing.T) *process {
+// start starts a relay process. kill ends the process and waits for its exit.
+func (k RelayKills[T]) start(t *testing.T) (kill func()) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), os.Args[0])
-	cmd.Env = append(append(os.Environ(), k.Env...), relayBroker+"="+k.Broker)
-	cmd.Stderr = os.Stderr
-	return startProcess(t, cmd)
+	started := make(chan struct{})
+	child, err := process.Start(relayBroker, k.Broker, func([]byte) { close(started) }, k.Env...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	kill = sync.OnceFunc(func() {
+		child.Kill()
+		t.Logf("a relay ended: %v", child.Err())
+	})
+	t.Cleanup(kill)
+	select {
+	case <-started:
+	case <-child.Done():
+		t.Fatal("the relay doesn't start")
+	}
+	return kill
 }
 
 // Run runs eight writers and two relays, and kills and restarts the relays in turn. The broker
@@ -77,7 +93,7 @@ func (k RelayKills[T]) Run(t *testing.T) {
 	if err := conn.Ensure(ctx, entity); err != nil {
 		t.Fatal(err)
 	}
-	relays := [2]*process{k.start(t), k.start(t)}
+	killRelay := [2]func(){k.start(t), k.start(t)}
 
 	const keys = 12
 	var turns [keys]sync.Mutex
@@ -119,8 +135,8 @@ func (k RelayKills[T]) Run(t *testing.T) {
 		for range k.Messages / k.Kills {
 			todo <- struct{}{}
 		}
-		victim := kills % len(relays)
-		relays[victim].kill()
+		victim := kills % len(killRelay)
+		killRelay[victim]()
 		kills++
 		if kills == 2 && k.Fault != nil {
 			k.Fault()
@@ -128,7 +144,7 @@ func (k RelayKills[T]) Run(t *testing.T) {
 		if k.backlog(ctx, t).Waiting > 0 {
 			midway++
 		}
-		relays[victim] = k.start(t)
+		killRelay[victim] = k.start(t)
 	}
 	close(todo)
 	writing.Wait()
@@ -145,8 +161,8 @@ func (k RelayKills[T]) Run(t *testing.T) {
 		}
 		pauseFor(10 * time.Millisecond)
 	}
-	for _, p := range relays {
-		p.kill()
+	for _, kill := range killRelay {
+		kill()
 	}
 	all := receiveAll(ctx, t, conn, entity.Subscription, int(written.Load()))
 	t.Logf("%d messages, %d kills, %d of them with a backlog", written.Load(), kills, midway)
@@ -224,34 +240,4 @@ func receiveAll(ctx context.Context, t *testing.T, conn broker.Conn, subscriptio
 		}
 	}
 	return all
-}
-
-// process is a relay in its own process.
-type process struct {
-	cmd *exec.Cmd
-	out io.ReadCloser
-}
-
-func startProcess(t *testing.T, cmd *exec.Cmd) *process {
-	t.Helper()
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	p := &process{cmd, out}
-	t.Cleanup(p.kill)
-	if _, err := bufio.NewReader(out).ReadString('\n'); err != nil {
-		t.Fatalf("the relay doesn't start: %v", err)
-	}
-	return p
-}
-
-func (p *process) kill() {
-	if p.cmd.ProcessState == nil {
-		_ = p.cmd.Process.Kill()
-		_ = p.cmd.Wait()
-	}
 }
