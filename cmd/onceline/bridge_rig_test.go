@@ -46,16 +46,17 @@ type process struct {
 
 func spawn(t testing.TB, args ...string) *process {
 	t.Helper()
+	return start(t, asCommand+"=1", args...)
+}
+
+// start runs a copy of the test binary. env is the NAME=value that selects its role.
+func start(t testing.TB, env string, args ...string) *process {
+	t.Helper()
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return start(t, exec.Command(exe, args...), asCommand+"=1")
-}
-
-func start(t testing.TB, cmd *exec.Cmd, env string) *process {
-	t.Helper()
-	p := &process{cmd: cmd, stdout: newWatched(), stderr: newWatched(), ended: make(chan error, 1)}
+	p := &process{cmd: exec.Command(exe, args...), stdout: newWatched(), stderr: newWatched(), ended: make(chan error, 1)}
 	p.cmd.Env = append(os.Environ(), env)
 	p.cmd.Stdout, p.cmd.Stderr = p.stdout, p.stderr
 	if err := p.cmd.Start(); err != nil {

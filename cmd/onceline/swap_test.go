@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -68,11 +67,7 @@ type swapped struct {
 
 func (s *swapped) consumer(e localstack.Emulator, subscription string) *process {
 	s.t.Helper()
-	exe, err := os.Executable()
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	return start(s.t, exec.Command(exe, subscription, s.path), asConsumer+"="+e.URL())
+	return start(s.t, asConsumer+"="+e.URL(), subscription, s.path)
 }
 
 func (s *swapped) publish(n int, to ...broker.Publisher) {
