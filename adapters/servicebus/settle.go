@@ -43,30 +43,7 @@ func (r *receiver) Settle(ctx context.Context, ops []driver.Op) {
 		defer w.batches.Add(-1)
 	}
 	begun := time.Now()
-	sequences := map[*receiveLink][]*driver.Op{}
-	for i := range ops {
-		if b := deadLetteringSession(&ops[i]); b != nil {
-			sequences[b] = append(sequences[b], &ops[i])
-		}
-	}
-	each(len(ops), func(i int) {
-		if sequence := sequences[deadLetteringSession(&ops[i])]; sequence == nil {
-			r.settle(ctx, &ops[i], begun)
-		} else if sequence[0] == &ops[i] {
-			for _, op := range sequence {
-				r.settle(ctx, op, begun)
-			}
-		}
-	})
-}
-
-// deadLetteringSession returns the session whose message op dead-letters, or nil. Such ops run in
-// sequence, because a redrive sends a key's messages in the order in which they were dead-lettered.
-func deadLetteringSession(op *driver.Op) *receiveLink {
-	if b := op.Token.Ref.(*held).box; b.session != nil && op.Settlement.Action == broker.DeadLetter {
-		return b
-	}
-	return nil
+	each(len(ops), func(i int) { r.settle(ctx, &ops[i], begun) })
 }
 
 // beginSettle makes Close wait for a Settle. It reports false once Close has begun.

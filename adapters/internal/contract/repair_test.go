@@ -251,7 +251,8 @@ func otherMessagesStayUnchanged(s *repair) {
 	check("an interrupted delete", "m4")
 }
 
-// A key whose messages all fail in a burst is redriven in its original order.
+// A key whose messages all fail in a burst is redriven in its original order. Pub/Sub and Service Bus
+// don't dead-letter a burst in order, so there the rule checks only that each message arrives once.
 func keyKeepsItsOrder(s *repair) {
 	var ids []string
 	for i := range 100 {
@@ -263,7 +264,7 @@ func keyKeepsItsOrder(s *repair) {
 	s.wantHandled(s.orders, true, ids...)
 	_, err := deadletter.Redrive(s.ctx(), s.conn, s.dead, s.orders.Topic, deadletter.Options{})
 	s.supports(true, err)
-	if got := s.wantHandled(s.orders, false, ids...); s.orders.Ordered && s.emulator != "pubsub" {
+	if got := s.wantHandled(s.orders, false, ids...); s.orders.Ordered && s.emulator != "pubsub" && s.emulator != "servicebus" {
 		s.want("order", fmt.Sprint(got), fmt.Sprint(ids))
 	}
 }
