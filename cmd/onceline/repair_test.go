@@ -121,18 +121,26 @@ func TestDeprecatedRedriveFailsWhileAnotherScanRuns(t *testing.T) {
 
 func TestDeprecatedRedriveRecognizesASharedQueueByItsNativeName(t *testing.T) {
 	t.Parallel()
-	for query, name := range map[string]string{"&fifo=true": "dead.fifo", "&fanout=sns": "dead_dead-letters"} {
-		t.Run(name, func(t *testing.T) {
+	for _, c := range []struct{ broker, query, name string }{
+		{"sqs", "&fifo=true", "dead.fifo"},
+		{"sqs", "&fanout=sns", "dead_dead-letters"},
+		{"servicebus", "", "Dead/Subscriptions/dead-letters"},
+		{"pubsub", "", "own-subscription"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			stack, err := localstack.Start(t.Context(), "sqs")
+			stack, err := localstack.Start(t.Context(), c.broker)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer stack.Close(context.Background())
-			s := shell{t, stack.URL("sqs") + query}
+			s := shell{t, stack.URL(c.broker) + c.query}
+			if c.broker == "pubsub" {
+				s.run(0, "", "sub --url URL --topic dead --ensure --wait 1ms --subscription "+c.name)
+			}
 			s.run(0, "", "sub --url URL --topic orders --group billing --dead-letter dead --ensure --wait 1ms")
 			s.deadLetter("refunds", "bad", "r")
-			s.run(report.ExitDifference, "", "redrive --url URL --topic orders --wait 1ms --subscription "+name, "moved 0 of 1", "left r")
+			s.run(report.ExitDifference, "", "redrive --url URL --topic orders --wait 1ms --subscription "+c.name, "moved 0 of 1", "left r")
 		})
 	}
 }

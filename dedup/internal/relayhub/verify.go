@@ -13,8 +13,8 @@ type verifications struct {
 	err      error         // the result of that check
 }
 
-// Verify returns the result of a check of the store that began after this call did. It calls
-// check, unless a concurrent call has done so.
+// Verify returns the result of a check of the store that began after this call did. If a concurrent
+// caller has run such a check, Verify returns that result. Otherwise it calls check.
 func (h *Hub) Verify(ctx context.Context, check func() error) error {
 	v := &h.verifications
 	earlier := v.begun.Load()

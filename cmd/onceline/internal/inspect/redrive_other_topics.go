@@ -36,16 +36,27 @@ func (u *UntilIdle) isOfOtherTopic(m *broker.DeadLetteredMessage) bool {
 
 // usesDeadLetterTopic reports whether the broker lists a group of u.Topic that dead-letters to u.From.
 func (u *UntilIdle) usesDeadLetterTopic(ctx context.Context, c broker.Conn) bool {
-	return slices.ContainsFunc(GroupsOf(ctx, c, u.Topic), func(e broker.Entity) bool {
-		var resolve redrive.Resolver
-		if e.DeadLetter == "" {
-			return false
-		} else if u.From.Subscription == "" || !c.As(&resolve) {
-			return e.DeadLetter == u.From.Topic
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	groups, _ := broker.ListGroups(ctx, c)
+	names := []string{u.From.Topic}
+	if resolve := redrive.Resolver(nil); u.From.Subscription != "" && c.As(&resolve) {
+		names = []string{u.From.Subscription} // a queue is its own topic
+		for _, e := range groups {
+			if e, err := resolve(e); err == nil && comparableName(e.Subscription) == comparableName(u.From.Subscription) {
+				names = append(names, e.Topic)
+			}
 		}
-		dead, err := resolve(e.DeadLetters())
-		return err == nil && baseName(dead.Subscription) == baseName(u.From.Subscription)
+	}
+	return slices.ContainsFunc(groups, func(e broker.Entity) bool {
+		return e.Topic == u.Topic && e.DeadLetter != "" && slices.Contains(names, e.DeadLetter)
 	})
+}
+
+// comparableName returns the same text for all spellings of a subscription's name. Service Bus
+// ignores case, and has a long form.
+func comparableName(subscription string) string {
+	return strings.Replace(strings.ToLower(baseName(subscription)), "/subscriptions/", "/", 1)
 }
 
 // movesOtherTopics reports whether u.From holds messages of other topics, none of u.Topic, and none
