@@ -16,6 +16,7 @@ import (
 func TestDeployment(t *testing.T) {
 	for _, v := range variants {
 		t.Run(v.name, func(t *testing.T) {
+			t.Parallel()
 			d := deploy(t, v)
 			if v.entity.Ordered {
 				check(t, d.can.Require(broker.KeyOrder))
