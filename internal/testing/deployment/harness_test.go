@@ -128,6 +128,11 @@ func (d *deployment) write(n int, kind string) {
 		if d.written%3 == 0 { // a busy key keeps deliveries waiting in the consumers
 			key = 0
 		}
+		// An unordered queue delivers the later messages of a key together with the crashing one, and
+		// can dead-letter them with it. See "Crashes" in docs/reference/consume.md.
+		if kind == crashing && !d.entity.Ordered && !d.service {
+			key = keys // no other message has this key
+		}
 		msgs[i] = broker.Message{ID: fmt.Sprint(d.written), Key: fmt.Sprint("customer-", key), Body: []byte(kind)}
 	}
 	d.kinds[kind] += n
