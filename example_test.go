@@ -129,7 +129,7 @@ func ExampleDeadLetters() {
 		return broker.Poison(errors.New("the order has no amount"))
 	})
 	check(s.InTx(ctx, func(tx *sql.Tx) error {
-		return orders.Publish(ctx, tx, onceline.Event[Order]{ID: "order-17"})
+		return orders.Publish(ctx, tx, onceline.Event[Order]{ID: "order-18"})
 	}))
 	check(s.Run(running))
 
@@ -139,10 +139,10 @@ func ExampleDeadLetters() {
 		d.Body = []byte(`{"Customer": "c4", "Cents": 4200}`)
 		check(s.DeadLetters().Correct(ctx, d))
 	}
-	n, err := s.DeadLetters().Retry(ctx, onceline.DeadLetterFilter{Group: "billing", ID: "order-17"})
+	n, err := s.DeadLetters().Retry(ctx, onceline.DeadLetterFilter{Group: "billing", ID: "order-18"})
 	check(err)
 	fmt.Println(n, "scheduled for a retry")
 	// Output:
-	// order-17 the order has no amount
+	// order-18 the order has no amount
 	// 1 scheduled for a retry
 }

@@ -178,7 +178,9 @@ func ExampleFollow() {
 		Open: func(ctx context.Context, opts ...broker.ReceiverOption) (broker.Receiver, error) {
 			return conn.OpenReceiver(ctx, "orders/billing", opts...)
 		},
-		MaxAttempts: 10, // dead-letter a message after ten failed attempts
+		// Dead-letter a message after ten failed attempts. Its whole partition waits for
+		// them, so this keeps the default Backoff, whose pauses total less than a minute.
+		MaxAttempts: 10,
 	}
 	positions := dedup.NewPosition(store, "billing", dedup.Options{})
 	err = dedup.Follow(ctx, positions, orders, func(ctx context.Context, tx *sql.Tx, d *broker.Delivery) error {

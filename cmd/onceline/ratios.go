@@ -27,7 +27,7 @@ func newRatios() *cobra.Command {
 		Use:    "ratios",
 		Short:  "Measure the speed and size of the dedup stores",
 		Hidden: true, // for maintainers; "make bench-stores" runs it
-		Long: `Measure the dedup stores on this machine and compare them with their documented figures: the
+		Long: `Measure the dedup stores on this machine and compare them with fixed targets: the
 speedup from batching, the overhead over hand-written SQL, the cost of failing effects, the time
 to drop a day of markers, and the bytes per marker. PostgreSQL and Redis (or Valkey) are started
 on private ports if they are installed.
@@ -38,7 +38,7 @@ measurements are repeated less often; column N gives the count.
 --quick drops two days instead of six, allows a 10% margin, and repeats a measurement whose whole
 interval misses that margin.
 
-Exit codes: 0 every figure was met; 1 a figure was missed; 2 a wrong command line; 3 something
+Exit codes: 0 every target was met; 1 a target was missed; 2 a wrong command line; 3 something
 could not be measured, for example because a server is missing.`,
 		Example: `  onceline ratios
   onceline ratios --only 'sqlite.*'
