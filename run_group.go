@@ -1,0 +1,52 @@
+package onceline
+
+import (
+	"context"
+	"errors"
+
+	"github.com/onceline/onceline/broker"
+	brokerotel "github.com/onceline/onceline/broker/otel"
+	"github.com/onceline/onceline/internal/engine"
+)
+
+func (r *run) startGroup(ctx context.Context, conn broker.Conn, g *group) {
+	r.start(func() error {
+		return r.consume(ctx, conn, g, g.entity, g.engine.HandleDelivery, g.engine.Workers, r.telemetry.stores.Rebalances(g.Consumer()))
+	})
+	if g.entity.DeadLetter != "" {
+		r.start(func() error { return r.consume(ctx, conn, g, g.entity.DeadLetters(), g.engine.CollectDeadLetter, 1) })
+	}
+	if r.link.profile.scheme == "pubsub" { // it reports no backlog, so OncelineBacklogUnknown would always fire
+		return
+	}
+	live := g.entity
+	live.DeadLetter = "" // the table has the dead letters
+	r.start(func() error {
+		return r.telemetry.brokers.WatchBacklog(ctx, conn, live, brokerotel.BacklogOptions{ErrorHook: func(err error) {
+			if !errors.Is(err, broker.ErrUnsupported) {
+				r.report(err)
+			}
+		}})
+	})
+}
+
+func (r *run) consume(ctx context.Context, conn broker.Conn, g *group, e broker.Entity, h broker.Handler, workers int, options ...broker.ReceiverOption) error {
+	if g.idFrom != nil {
+		options = append(options, broker.IDFrom(g.idFrom))
+	}
+	var receiver broker.Receiver
+	err := r.setUp(ctx, "subscribe to "+e.Topic, func(ctx context.Context) (err error) {
+		receiver, err = broker.Subscribe(ctx, conn, e, options...)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	defer func() { r.report(closeInTime(receiver)) }()
+	if e == g.entity {
+		g.subscribed.Store(true)
+		defer g.subscribed.Store(false)
+	}
+	// h postpones a message only if it can't be stored, which must never dead-letter it.
+	return broker.Consume(ctx, receiver, h, broker.ConsumeOptions{Workers: workers, Pauser: &r.engine.Pauser, MaxOutage: broker.MaxDelay, DrainTimeout: engine.DrainTimeout, ErrorHook: r.report})
+}
