@@ -120,6 +120,10 @@ func (s *Service) checkSubscribed() error {
 func (s *Service) checkProgress() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.stop == nil { // Run has not been called
+		return nil
+	}
+
 	var stalls []string
 	for _, t := range s.topics {
 		for _, g := range t.groups {

@@ -48,7 +48,7 @@ func list(t *testing.T, args ...string) []listed {
 // below it, and "external" is any other module. The compiler keeps an adapter out of
 // another adapter's internal packages.
 var rules = []struct{ packages, imports string }{
-	{".", "broker/... dedup dedup/otel internal/console internal/engine internal/failed internal/sleep internal/sqlstore internal/urltext external"},
+	{".", "broker/... dedup dedup/otel internal/console internal/engine internal/failed internal/sleep internal/kept internal/roster internal/sqlstore internal/urltext internal/warning external"},
 	{"broker/boundary", ""},
 	{"broker", "internal/handover internal/receiveloop internal/urltext"},
 	{"broker/otel", "broker external"},
@@ -92,8 +92,9 @@ var rules = []struct{ packages, imports string }{
 	{"internal/input", "external"},
 	{"internal/origin", "broker internal/idshape"},
 	{"internal/sqlstore", "broker dedup"},
-	{"internal/engine", "broker broker/driver dedup internal/failed internal/origin internal/receiveloop internal/sleep"},
-	{"internal/failed", "broker dedup internal/sleep internal/sqlstore"},
+	{"internal/engine", "broker broker/driver dedup internal/failed internal/origin internal/receiveloop internal/sleep internal/warning"},
+	{"internal/failed internal/kept internal/roster", "broker dedup internal/sleep internal/sqlstore internal/sqltable internal/warning"},
+	{"internal/sqltable", "dedup internal/sleep internal/sqlstore"},
 	{"internal/redrive internal/transfer", "broker"},
 	{"internal/grace internal/throttle", "internal/sleep"},
 	{"internal/chaos", "adapters/... broker/boundary internal/chaoshook internal/sleep localstack localstack/fault"},

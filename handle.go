@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/engine"
 	"github.com/onceline/onceline/internal/failed"
 )
 
@@ -71,13 +72,15 @@ func (t *Topic[T]) addGroup(name string, f func(context.Context, *sql.Tx, Event[
 		if err := cmp.Or(checkName(name, groupName), settings.validate()); err != nil {
 			return err
 		}
-		g.addToEngine(t.s, failed.Consumer(t.name, name), settings, external, func(ctx context.Context, tx *sql.Tx, m broker.Message, attempt int) error {
+		apply := func(ctx context.Context, tx *sql.Tx, m broker.Message, attempt int) error {
 			e, err := t.decode(m, attempt)
 			if err != nil {
 				return err
 			}
 			return f(ctx, tx, e)
-		})
+		}
+		g.settings = settings
+		g.handler = &engine.Handler{Apply: t.s.telemetry.traced(g.entity, apply), External: external, MaxAttempts: settings.maxAttempts, Backoff: settings.backoff, Timeout: settings.timeout}
 		t.shared.groups = append(t.shared.groups, g)
 		return nil
 	})

@@ -2,6 +2,7 @@ package onceline
 
 import (
 	"cmp"
+	"context"
 	"time"
 
 	"github.com/onceline/onceline/broker"
@@ -16,6 +17,11 @@ type handlerSettings struct {
 	timeout     time.Duration
 	workers     int // zero for the default, which depends on groupCommit
 	groupCommit bool
+
+	holdKey, noKeyOrder bool
+	maxConcurrent       int
+	rateLimit           func(context.Context) error
+	invalid             error // the error of an option's argument
 }
 
 func defaultSettings(c Config) handlerSettings {
@@ -26,6 +32,10 @@ func defaultSettings(c Config) handlerSettings {
 
 func (s handlerSettings) validate() error {
 	switch {
+	case s.invalid != nil:
+		return s.invalid
+	case s.holdKey && s.noKeyOrder:
+		return invalidf("HoldKey and NoKeyOrder contradict each other")
 	case s.maxAttempts < 1:
 		return invalidf("MaxAttempts is %d; it must be positive", s.maxAttempts)
 	case s.backoff.Min < 0 || s.backoff.Max < s.backoff.Min || s.backoff.Max > broker.MaxDelay:
@@ -67,3 +77,41 @@ func Workers(n int) HandlerOption { return func(s *handlerSettings) { s.workers 
 // handler. If one event fails, the handler may run again for the others; only one run commits.
 // See [dedup.GroupCommit]. It is an error with [Topic.HandleExternal].
 func GroupCommit() HandlerOption { return func(s *handlerSettings) { s.groupCommit = true } }
+
+// HoldKey makes a dead letter block the later events of its key, until it is retried or deleted. By
+// default they continue, so a retried dead letter takes effect after them.
+//
+// It applies to the dead letters that arise from now on.
+func HoldKey() HandlerOption { return func(s *handlerSettings) { s.holdKey = true } }
+
+// NoKeyOrder stops the events of a key from waiting for one that has failed or was postponed. A
+// handler can then postpone an event that has arrived before its predecessor. On a topic without
+// [Ordered], the events of a key also run in parallel. Events that are already waiting are released.
+func NoKeyOrder() HandlerOption { return func(s *handlerSettings) { s.noKeyOrder = true } }
+
+// MaxConcurrent limits the group's handlers that run at once on each replica, including retries. n
+// must be positive, and is also the default of [Workers]. A handler that ignores its timeout stops
+// counting when its attempt fails.
+func MaxConcurrent(n int) HandlerOption {
+	return func(s *handlerSettings) {
+		s.maxConcurrent = n
+		if n < 1 {
+			s.invalid = invalidf("MaxConcurrent is %d; it must be positive", n)
+		}
+	}
+}
+
+// RateLimit makes each attempt of the group wait until wait returns nil. Pass the method Wait of a
+// limiter such as that of golang.org/x/time/rate; groups may share one. The wait counts towards no
+// timeout, and holds no database connection.
+//
+// wait must return when its context ends. It may be called for an event that then needs no attempt.
+// If it returns another error, it is called again a second later.
+func RateLimit(wait func(context.Context) error) HandlerOption {
+	return func(s *handlerSettings) {
+		s.rateLimit = wait
+		if wait == nil {
+			s.invalid = invalidf("RateLimit needs a function")
+		}
+	}
+}

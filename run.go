@@ -88,6 +88,12 @@ func (s *Service) beginRun(stop context.CancelCauseFunc) error {
 	case s.invalid != nil:
 		return s.invalid
 	}
+
+	for _, t := range s.topics {
+		for _, g := range t.groups {
+			g.addToEngine(s)
+		}
+	}
 	s.stop = stop
 	s.running.Add(1)
 	return nil

@@ -7,6 +7,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	brokerotel "github.com/onceline/onceline/broker/otel"
 	"github.com/onceline/onceline/internal/engine"
+	"github.com/onceline/onceline/internal/warning"
 )
 
 func (r *run) startGroup(ctx context.Context, conn broker.Conn, g *group) {
@@ -47,6 +48,20 @@ func (r *run) consume(ctx context.Context, conn broker.Conn, g *group, e broker.
 		g.subscribed.Store(true)
 		defer g.subscribed.Store(false)
 	}
-	// h postpones a message only if it can't be stored, which must never dead-letter it.
-	return broker.Consume(ctx, receiver, h, broker.ConsumeOptions{Workers: workers, Pauser: &r.engine.Pauser, MaxOutage: broker.MaxDelay, DrainTimeout: engine.DrainTimeout, ErrorHook: r.report})
+	return broker.Consume(ctx, receiver, h, r.consumeOptions(g, workers))
+}
+
+func (r *run) consumeOptions(g *group, workers int) broker.ConsumeOptions {
+	o := broker.ConsumeOptions{
+		Workers:      workers,
+		Unordered:    g.settings.noKeyOrder && !g.entity.Ordered, // an ordered entity may need a key's acks in order
+		Pauser:       &r.engine.Pauser,
+		MaxOutage:    broker.MaxDelay, // a message is postponed only if it can't be stored, which must never dead-letter it
+		DrainTimeout: engine.DrainTimeout,
+		ErrorHook:    warning.About{Topic: g.entity.Topic, Group: g.name}.Hook(r.report),
+	}
+	if g.engine.IsLimited() { // waiting for a limit is no hanging handler
+		o.HandlerTimeout = broker.MaxDelay
+	}
+	return o
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"sync"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/onceline/onceline/internal/failed"
 	"github.com/onceline/onceline/internal/sqlstore"
 	"github.com/onceline/onceline/internal/urltext"
+	"github.com/onceline/onceline/internal/warning"
 )
 
 // Config configures a [Service]. Only the database and the broker are required.
@@ -54,7 +54,8 @@ type Config struct {
 	ConsoleChanges bool
 
 	// ErrorHook gets the errors that no call returns, such as those of handlers or of a broker that
-	// is down. It is called concurrently and must not block. Nil logs a warning with slog.
+	// is down. It is called concurrently and must not block. Nil logs a warning with slog. An error
+	// about a topic, a group or an event is a [log/slog.LogValuer] with the fields topic, group and id.
 	ErrorHook func(error)
 }
 
@@ -92,7 +93,7 @@ type Service struct {
 // [Service.Run] keeps trying.
 func Open(ctx context.Context, c Config) (*Service, error) {
 	if c.ErrorHook == nil {
-		c.ErrorHook = func(err error) { slog.Warn("onceline", "error", err) }
+		c.ErrorHook = warning.Log
 	}
 	if c.Store.Maintenance.ErrorHook == nil {
 		c.Store.Maintenance.ErrorHook = c.ErrorHook
@@ -145,6 +146,7 @@ func (s *Service) open(ctx context.Context) (err error) {
 	if s.table, err = failed.Open(ctx, s.db, !c.Store.NoMigrate); err != nil {
 		return err
 	}
+	s.report(s.table.Warning())
 	s.table.StartPipelining()
 	s.engine = engine.New(engine.Options{DB: s.db, Table: s.table, Transact: s.InTx, Report: c.ErrorHook, Opened: began})
 	s.relays = dedup.NewRelays(s.db, publisherOpener{s}, dedup.RelayOptions{Linger: relayLinger, ErrorHook: s.report}, s.configureRelay)

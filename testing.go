@@ -18,7 +18,7 @@ func (t *Topic[T]) TestHandler(group string) broker.Handler {
 	if t.invalid == nil {
 		for _, g := range t.shared.groups {
 			if g.name == group {
-				return g.testHandler
+				return g.testHandler(t.s.engine)
 			}
 		}
 	}

@@ -12,22 +12,31 @@ import (
 	"github.com/onceline/onceline/internal/failed"
 )
 
-// attempt makes one attempt of an event, for which the caller holds a worker of l. Every attempt of a
+// attempt makes one attempt of an event, for which the caller has acquired w. Every attempt of a
 // running service goes through it. If wait ends before the handler has started, it gives up. An
 // external call has no lock to protect it, so it also ends with wait.
 //
-// The outcome is Failed only if the error counts against the event. It is Unknown if the database or
-// a shutdown is the cause.
-func (g *Group) attempt(wait context.Context, l *lane, row *failed.Row) (outcome dedup.Outcome, err error) {
+// The outcome is Failed only if the error counts against the event. It is Unknown if the database, a
+// shutdown or the gate is the cause.
+func (g *Group) attempt(wait context.Context, w *worker, row *failed.Row) (outcome dedup.Outcome, err error) {
+	leave, ok := g.Gate.Enter()
+	if !ok {
+		return dedup.Unknown, errGateClosed
+	}
+	defer leave()
+
 	began := time.Now()
-	c := &call{g: g, row: row}
-	if g.External {
+	c := &call{gate: g.Gate, Handler: g.handlerOf(&row.Message), row: row}
+	if c.External {
 		outcome = dedup.Applied
 		if err = c.run(wait, nil); err != nil {
 			outcome = dedup.Failed
 		}
 	} else {
-		outcome, err = l.transact(wait, c)
+		outcome, err = w.transact(wait, c)
+	}
+	if c.runs > 0 {
+		w.hasCall = false
 	}
 
 	switch {
@@ -38,6 +47,8 @@ func (g *Group) attempt(wait context.Context, l *lane, row *failed.Row) (outcome
 		return outcome, nil
 	case outcome == dedup.Duplicate, outcome == dedup.InFlight && c.err == nil:
 		return outcome, err
+	case c.refused:
+		return dedup.Unknown, errGateClosed
 	case c.runs == 0, g.e.handling.Err() != nil:
 		return dedup.Unknown, err
 	case outcome == dedup.Failed, c.err != nil && c.err.timedOut:
@@ -84,7 +95,8 @@ func (l *lane) transact(wait context.Context, c *call) (dedup.Outcome, error) {
 
 // resultOf decides about an event whose attempt has failed.
 func (g *Group) resultOf(row *failed.Row, failure error) failed.Result {
-	result := failed.Result{Err: failure, Attempts: row.Attempts + 1}
+	h := g.handlerOf(&row.Message)
+	result := failed.Result{Err: failure, Attempts: row.Attempts + 1, HoldsKey: g.HoldKey}
 	e, _ := failure.(*handlerError)
 	inTime := e != nil && !e.timedOut
 
@@ -95,12 +107,12 @@ func (g *Group) resultOf(row *failed.Row, failure error) failed.Result {
 		result.Attempts = row.Attempts
 		result.Delay = delay
 		if delay <= 0 {
-			result.Delay = g.Backoff.Min
+			result.Delay = h.Backoff.Min
 		}
-	case result.Attempts >= g.MaxAttempts:
+	case result.Attempts >= h.MaxAttempts:
 		result.Dead = true
 	default:
-		result.Delay = g.Backoff.Pause(result.Attempts, nil)
+		result.Delay = h.Backoff.Pause(result.Attempts, nil)
 	}
 	return result
 }
@@ -111,27 +123,27 @@ func (g *Group) announce(row *failed.Row, result failed.Result) {
 	case result.Err == nil:
 	case result.Dead:
 		g.counters.countDeadLetter(result.Err)
-		g.e.Report(fmt.Errorf("%s: event %q is now a dead letter: %w", g.Consumer, row.ID, result.Err))
+		g.report(row.ID, fmt.Errorf("%s: event %q is now a dead letter: %w", g.Consumer, row.ID, result.Err))
 	case result.Attempts == row.Attempts:
 		g.counters.postponed.Add(1)
 	default:
 		g.counters.retried.Add(1)
-		g.e.Report(fmt.Errorf("%s: event %q, attempt %d of %d, retrying in %s: %w", g.Consumer, row.ID, result.Attempts, g.MaxAttempts, result.Delay.Round(time.Millisecond), result.Err))
+		g.report(row.ID, fmt.Errorf("%s: event %q, attempt %d of %d, retrying in %s: %w", g.Consumer, row.ID, result.Attempts, g.handlerOf(&row.Message).MaxAttempts, result.Delay.Round(time.Millisecond), result.Err))
 	}
 }
 
 var errIsNew = errors.New("the event has not been handled")
 
-// TestAttempt makes an attempt without a running engine, and stores no failure. It returns nil if
-// the event has taken effect, now or before.
-func (g *Group) TestAttempt(ctx context.Context, m broker.Message, failures int) error {
-	c := &call{g: g, row: &failed.Row{Message: m, Attempts: failures}}
-	inbox := dedup.New(testDriver{g.e.DB, g.e}, g.Consumer, dedup.Options{Attempts: transactionTries})
+// TestAttempt makes an attempt for a group that need not have been added, and stores no failure. It
+// returns nil if the event has taken effect, now or before.
+func (e *Engine) TestAttempt(ctx context.Context, consumer string, h *Handler, m broker.Message, failures int) error {
+	c := &call{gate: openGate{}, Handler: h, row: &failed.Row{Message: m, Attempts: failures}}
+	inbox := dedup.New(testDriver{e.DB, e}, consumer, dedup.Options{Attempts: transactionTries})
 	once := func(effect func(context.Context, *sql.Tx) error) error {
 		_, err := inbox.Once(ctx, dedup.KeyOf(&m), effect)
 		return err
 	}
-	if !g.External {
+	if !h.External {
 		return once(c.run)
 	}
 
@@ -144,7 +156,7 @@ func (g *Group) TestAttempt(ctx context.Context, m broker.Message, failures int)
 	return once(func(context.Context, *sql.Tx) error { return nil })
 }
 
-// testDriver gives [Group.TestAttempt] the transactions of a running service.
+// testDriver gives [Engine.TestAttempt] the transactions of a running service.
 type testDriver struct {
 	dedup.SQLStore
 	e *Engine

@@ -14,10 +14,13 @@ import (
 
 // call is the state of the handler in one attempt. The handler runs again if its transaction does.
 type call struct {
-	g    *Group
+	gate Gate
+	*Handler
 	row  *failed.Row
 	runs int
 	err  *handlerError // the error of the last run
+	// refused is set if the gate was closed when the handler was about to run.
+	refused bool
 }
 
 // handlerError wraps the error of a user's handler, to distinguish it from those of the database.
@@ -30,13 +33,22 @@ func (e *handlerError) Unwrap() error { return e.error }
 
 // run runs the handler once, within its timeout.
 func (c *call) run(ctx context.Context, tx *sql.Tx) error {
+	leave, ok := c.gate.Enter() // the wait for a connection may have been long
+	c.refused = !ok
+	if !ok {
+		return errGateClosed
+	}
+
 	c.runs++
-	timeout := c.g.Timeout
+	timeout := c.Timeout
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	deadline, _ := ctx.Deadline()
 
-	err := callOrAbandon(ctx, tx, func() error { return c.g.Handler(ctx, tx, c.row.Message, c.row.Attempts+1) })
+	err := callOrAbandon(ctx, tx, func() error {
+		defer leave()
+		return c.Apply(ctx, tx, c.row.Message, c.row.Attempts+1)
+	})
 	switch {
 	case err == nil:
 		c.err = nil
@@ -52,8 +64,9 @@ func (c *call) run(ctx context.Context, tx *sql.Tx) error {
 }
 
 var (
-	errHangs  = errors.New("it ignores its context, and is still running")
-	errGoexit = errors.New("the handler called runtime.Goexit")
+	errHangs      = errors.New("it ignores its context, and is still running")
+	errGateClosed = errors.New("the group may not start a handler")
+	errGoexit     = errors.New("the handler called runtime.Goexit")
 )
 
 // callOrAbandon calls f, and stops waiting for it soon after the deadline of ctx. Otherwise a

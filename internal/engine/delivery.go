@@ -28,6 +28,9 @@ const (
 	maxCatchUpPause = 4 * time.Second
 )
 
+// noIDPrefix begins the random ID of a dead letter whose message has none.
+const noIDPrefix = "no-id-"
+
 var errNoID = errors.New("the message has no ID, so its copies can't be detected; set one in the producer, or use the option IDFrom")
 
 // HandleDelivery is the handler for [broker.Consume], with Workers as its number of workers. It
@@ -36,35 +39,42 @@ func (g *Group) HandleDelivery(ctx context.Context, d *broker.Delivery) error {
 	if d.ID == "" {
 		return g.storeDeadLetter(ctx, d.Message, failed.Result{Err: errNoID})
 	}
-	row := failed.NewRow(g.Consumer, d.Message)
+	row := g.newRow(d.Message)
 	if !g.delivered.add(row.Marker()) {
 		return g.leaveInBroker(ctx, dedup.ErrInFlight)
 	}
 	defer g.delivered.remove(row.Marker())
 	g.checkID(&d.Message)
+	g.warnIfLate(d)
 
+	if !g.Gate.IsOpen() {
+		return g.storeResult(ctx, row, failed.Result{})
+	}
 	began := time.Now()
-	if suspect := g.mayHaveCrashed(d); suspect || g.External {
+	if suspect := g.mayHaveCrashed(d); suspect || g.handlerOf(&row.Message).External {
 		return g.storeAndAttempt(ctx, row, began, suspect)
 	}
 
-	release, err := g.first.acquireWorker(ctx)
-	if err != nil {
+	w := worker{lane: g.first}
+	if err := w.acquire(ctx); err != nil {
+		w.release()
 		return g.leaveInBroker(ctx, err)
 	}
-	outcome, err := g.attempt(ctx, g.first, row)
-	release()
+	outcome, err := g.attempt(ctx, &w, row)
+	w.release()
 
-	switch outcome {
-	case dedup.Applied:
+	switch {
+	case outcome == dedup.Applied:
 		g.countIfLate(&row.Message)
 		return nil
-	case dedup.Duplicate:
+	case outcome == dedup.Duplicate:
 		return nil
-	case dedup.Failed:
+	case outcome == dedup.Failed:
 		return g.storeResult(ctx, row, g.resultOf(row, err))
-	case dedup.InFlight: // the table has the message or its key, or another replica has a copy
+	case outcome == dedup.InFlight: // the table has the message or its key, or another replica has a copy
 		return g.storeAndAttempt(ctx, row, began, false)
+	case err == errGateClosed:
+		return g.storeResult(ctx, row, failed.Result{})
 	}
 	return g.leaveInBroker(ctx, err)
 }
@@ -81,14 +91,14 @@ func (g *Group) mayHaveCrashed(d *broker.Delivery) bool {
 // storeAndAttempt stores a message. If it is no copy and its key is free, it also makes the first
 // attempt. The key's next delivery waits for that attempt, and then needs no row.
 func (g *Group) storeAndAttempt(ctx context.Context, row *failed.Row, began time.Time, suspect bool) error {
-	release := func() {}
-	if g.External { // only the lease protects a call, so the call must begin at once
-		var err error
-		if release, err = g.first.acquireWorker(ctx); err != nil {
+	w := worker{lane: g.first}
+	defer w.release()
+	// Only the lease protects a call, so the call must begin at once. A limit could outlast the lease.
+	if g.handlerOf(&row.Message).External || g.IsLimited() {
+		if err := w.acquire(ctx); err != nil {
 			return g.leaveInBroker(ctx, err)
 		}
 	}
-	defer release()
 
 	a := g.add(failed.Addition{Row: row, Lease: g.lease(row)})
 	switch {
@@ -97,7 +107,7 @@ func (g *Group) storeAndAttempt(ctx context.Context, row *failed.Row, began time
 	case a.outcome != dedup.Applied:
 		return g.leaveInBroker(ctx, a.err)
 	case a.Placement == failed.BehindFirstAttempt:
-		release()
+		w.release()
 		g.yieldToKey(began)
 		return nil
 	case a.Placement != failed.Leased:
@@ -111,9 +121,9 @@ func (g *Group) storeAndAttempt(ctx context.Context, row *failed.Row, began time
 	g.leased.add(leased.Marker())
 	s := failed.Step{Row: leased} // gives the lease up
 	if !a.uncertain {
-		s = g.attemptLeased(g.first, leased, g.External)
+		s = g.attemptLeased(&w, leased)
 	}
-	release()
+	w.release()
 	g.exchange(s)
 	return nil
 }
@@ -133,7 +143,7 @@ func (g *Group) yieldToKey(began time.Time) {
 	sleep.For(g.e.stopping, min(total-time.Since(began), maxCatchUpPause))
 }
 
-// storeResult stores a message with the result of its first attempt.
+// storeResult stores a message with the result of its first attempt, which is zero if it has had none.
 func (g *Group) storeResult(ctx context.Context, row *failed.Row, result failed.Result) error {
 	for {
 		a := g.add(failed.Addition{Row: row, Result: result})
@@ -231,8 +241,9 @@ func (g *Group) CollectDeadLetter(ctx context.Context, d *broker.Delivery) error
 }
 
 func (g *Group) storeDeadLetter(ctx context.Context, m broker.Message, result failed.Result) error {
-	m.ID = cmp.Or(m.ID, "no-id-"+rand.Text())
+	m.ID = cmp.Or(m.ID, noIDPrefix+rand.Text())
 	m.Headers = slices.DeleteFunc(slices.Clone(m.Headers), func(h broker.Header) bool { return strings.HasPrefix(h.Key, broker.ReservedPrefix+"dead-letter-") })
 	result.Dead = true
-	return g.storeResult(ctx, failed.NewRow(g.Consumer, m), result)
+	result.HoldsKey = g.HoldKey
+	return g.storeResult(ctx, g.newRow(m), result)
 }

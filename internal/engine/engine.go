@@ -128,8 +128,12 @@ func (e *Engine) pollOnce() error {
 	}
 
 	consumers := []string{failed.Applied}
+	var unordered []string
 	for _, g := range e.groups {
 		consumers = append(consumers, g.Consumer)
+		if g.NoKeyOrder {
+			unordered = append(unordered, g.Consumer)
+		}
 	}
 	next, err := e.Table.NextDue(ctx, consumers...)
 	if err != nil {
@@ -139,10 +143,16 @@ func (e *Engine) pollOnce() error {
 
 	for _, g := range e.groups {
 		wait, ok := next[g.Consumer]
-		if ok {
+		if ok && g.Gate.IsOpen() {
 			g.alarm.set(wait)
 		}
-		g.progress.observe(ok && wait <= 0 || g.leased.len() > 0)
+		isThrottled, _ := g.rate.state()
+		g.progress.observe(ok && wait <= 0 && !g.Gate.IsPaused() && !isThrottled || g.leased.len() > 0)
+	}
+	if len(unordered) > 0 { // replicas without the option may still block their rows
+		if err := e.Table.Unblock(ctx, unordered...); err != nil {
+			return fmt.Errorf("release the events that wait for their key: %w", err)
+		}
 	}
 	if wait, ok := next[failed.Applied]; ok && wait <= 0 {
 		if err := e.Table.FinishApplied(ctx); err != nil {

@@ -4,31 +4,40 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/internal/failed"
+	"github.com/onceline/onceline/internal/warning"
 )
-
-// Handler applies the effect of an event. tx is nil in an external group. attempt is 1 plus the
-// number of the event's failures.
-type Handler func(ctx context.Context, tx *sql.Tx, m broker.Message, attempt int) error
 
 // Settings describes a group.
 type Settings struct {
-	// Consumer is the name of the group's inbox; see [failed.Consumer].
-	Consumer string
-	Handler  Handler
-	// External means that the handler gets no transaction.
-	External    bool
+	Topic, Name string
+	// Handlers has at least one handler.
+	Handlers []*Handler
+	// Select returns the one of Handlers that applies a message. It may be nil if there is only one.
+	Select func(*broker.Message) *Handler
+	// Identify, if not nil, reads the ID and the key of another producer's message into its fields.
+	// The receiver does that for a delivery. The engine calls it for a stored message without an ID.
+	Identify func(*broker.Message)
+	// Gate may be nil.
+	Gate Gate
+
 	GroupCommit bool
+	// HoldKey makes a dead letter block its key.
+	HoldKey bool
+	// NoKeyOrder stores events independently of their key.
+	NoKeyOrder bool
 	// Workers is the number of first attempts that may run at once. Zero means the default.
-	Workers     int
-	MaxAttempts int
-	Backoff     broker.Backoff
-	Timeout     time.Duration
+	Workers int
+	// MaxConcurrent, if positive, limits all running attempts.
+	MaxConcurrent int
+	// RateLimit, if not nil, waits until an attempt may begin.
+	RateLimit func(context.Context) error
 	// Took is the [dedup.Options].Took of the group's transactions.
 	Took func(messages int, took time.Duration)
 }
@@ -37,7 +46,16 @@ type Settings struct {
 // either with the handler's effect or with a row in the table of failed messages.
 type Group struct {
 	Settings
-	e *Engine
+	// Consumer is the name of the group's inbox.
+	Consumer string
+	e        *Engine
+
+	// slowest is the handler with the longest timeout. A row is leased before its message is read, so
+	// the lease must suit every handler.
+	slowest     *Handler
+	hasExternal bool
+	slots       semaphore // nil without MaxConcurrent
+	rate        *rate     // nil without RateLimit
 
 	// first runs the first attempts, of deliveries and of rows that have waited for their key.
 	first, retries *lane
@@ -58,8 +76,10 @@ type Group struct {
 	attemptTime movingMean   // of successful attempts
 	tableTime   movingMean   // of the table's transactions
 	progress    progress
-	ids         idWatch
-	counters    counters
+	idCheck     *dedup.IDCheck
+	// These limit the warnings about suspect IDs and about late events.
+	idWarnings, lateWarnings reminder
+	counters                 counters
 }
 
 // maxSuccessors limits [Group].successors. The retries' workers take the rows that don't fit.
@@ -67,34 +87,76 @@ const maxSuccessors = 1024
 
 // AddGroup adds a group. It must be called before [Engine.Start], and not concurrently.
 func (e *Engine) AddGroup(s Settings) *Group {
+	g := e.newGroup(s)
+	if slices.ContainsFunc(s.Handlers, func(h *Handler) bool { return !h.External }) {
+		quickest := slices.MinFunc(s.Handlers, byTimeout)
+		g.first.share, g.retries.share = e.handlerConns.addGroup(min(quickest.Timeout, slowFailure))
+	}
+	e.groups = append(e.groups, g)
+	return g
+}
+
+func byTimeout(a, b *Handler) int { return cmp.Compare(a.Timeout, b.Timeout) }
+
+func (e *Engine) newGroup(s Settings) *Group {
+	s.Workers = cmp.Or(s.Workers, s.MaxConcurrent)
 	if s.GroupCommit {
 		s.Workers = cmp.Or(s.Workers, 1000)
 	}
 	s.Workers = cmp.Or(s.Workers, 8)
-
-	g := &Group{Settings: s, e: e, alarm: newAlarm(), successors: make(chan dedup.Marker, maxSuccessors)}
-	g.yielding = newSemaphore(s.Workers / 2)
-	g.ids.check = dedup.NewIDCheck(0)
-	g.first = g.newLane(s.Workers)
-	g.retries = g.newLane(s.Workers / 2)
-	if !s.External {
-		g.first.share, g.retries.share = e.handlerConns.addGroup(min(s.Timeout, slowFailure))
+	if s.Gate == nil {
+		s.Gate = openGate{}
 	}
 
-	g.storing = dedup.New(e.DB, s.Consumer, dedup.Options{MaxBatch: maxBatch, Took: s.Took})
+	g := &Group{Settings: s, Consumer: failed.Consumer(s.Topic, s.Name), e: e, alarm: newAlarm(), successors: make(chan dedup.Marker, maxSuccessors)}
+	g.slowest = slices.MaxFunc(s.Handlers, byTimeout)
+	g.hasExternal = slices.ContainsFunc(s.Handlers, func(h *Handler) bool { return h.External })
+	if s.MaxConcurrent > 0 {
+		g.slots = newSemaphore(s.MaxConcurrent)
+	}
+	if s.RateLimit != nil {
+		g.rate = &rate{limit: s.RateLimit, turn: newSemaphore(1)}
+	}
+	g.yielding = newSemaphore(s.Workers / 2)
+	g.idCheck = dedup.NewIDCheck(0)
+	g.first = g.newLane(s.Workers)
+	g.retries = g.newLane(s.Workers / 2)
+
+	g.storing = dedup.New(e.DB, g.Consumer, dedup.Options{MaxBatch: maxBatch, Took: s.Took})
 	g.additions = batcher[*addition]{conns: e.tableConns, run: g.addRows}
 	g.steps = batcher[*step]{conns: e.tableConns, run: g.advance}
-	e.groups = append(e.groups, g)
 	return g
+}
+
+// handlerOf returns the handler that applies a message.
+func (g *Group) handlerOf(m *broker.Message) *Handler {
+	if g.Select == nil {
+		return g.Handlers[0]
+	}
+	return g.Select(m)
+}
+
+// newRow returns the row for a message that has an ID.
+func (g *Group) newRow(m broker.Message) *failed.Row {
+	row := failed.NewRow(g.Consumer, m)
+	if g.NoKeyOrder {
+		row.WithoutKeyOrder()
+	}
+	return row
+}
+
+// report passes an error of the group to the hook. id is that of the event, or empty.
+func (g *Group) report(id string, err error) {
+	g.e.Report(warning.About{Topic: g.Topic, Group: g.Name, ID: id}.Wrap(err))
 }
 
 // lease returns the time after which a row is due again if its attempt records no result. An event
 // that keeps crashing the process backs off.
 func (g *Group) lease(row *failed.Row) time.Duration {
 	if row.IsIsolated() {
-		return max(g.Timeout+leaseMargin, g.Backoff.Pause(row.Attempts+row.Starts, nil))
+		return max(g.slowest.Timeout+leaseMargin, g.slowest.Backoff.Pause(row.Attempts+row.Starts, nil))
 	}
-	return g.Timeout + leaseMargin
+	return g.slowest.Timeout + leaseMargin
 }
 
 // movingMean is a mean that favours recent durations. Concurrent calls may lose a sample.

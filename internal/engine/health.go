@@ -32,10 +32,14 @@ func (p *progress) attemptEnded() { p.observe(false) }
 // Stall returns an error if the group has stored events that are due, but has ended no attempt for a
 // minute beyond its timeout. The consumer's own health covers the deliveries that wait.
 func (g *Group) Stall() error {
+	if _, err := g.rate.state(); err != nil {
+		return fmt.Errorf("%s runs no handler, because the function of RateLimit fails: %w", g.Consumer, err)
+	}
+
 	g.progress.mu.Lock()
 	defer g.progress.mu.Unlock()
 	since := g.progress.since
-	if since.IsZero() || time.Since(since) <= g.Timeout+stallMargin {
+	if since.IsZero() || time.Since(since) <= g.slowest.Timeout+stallMargin {
 		return nil
 	}
 	return fmt.Errorf("%s has due events, but has ended no attempt for %s", g.Consumer, time.Since(since).Round(time.Second))

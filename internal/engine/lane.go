@@ -21,10 +21,11 @@ const transactionTries = 5
 type lane struct {
 	dedup.SQLStore
 	e *Engine
+	g *Group
 
 	workers semaphore
 	waiting atomic.Int32 // the goroutines that wait for a worker
-	share   *share       // nil in an external group
+	share   *share       // nil if all handlers are external
 
 	inbox *dedup.Inbox[*sql.Tx]
 	// once is the inbox's Once, with group commit if the group uses it.
@@ -34,7 +35,7 @@ type lane struct {
 }
 
 func (g *Group) newLane(workers int) *lane {
-	l := &lane{SQLStore: g.e.DB, e: g.e, workers: newSemaphore(workers)}
+	l := &lane{SQLStore: g.e.DB, e: g.e, g: g, workers: newSemaphore(workers)}
 	l.inbox = dedup.New(l, g.Consumer, dedup.Options{Attempts: transactionTries, Timeout: queryTimeout, Took: g.Took})
 	if g.GroupCommit {
 		l.once = l.inbox.Grouped(min(g.e.handlerConns.size, 8))
@@ -44,18 +45,6 @@ func (g *Group) newLane(workers int) *lane {
 		return l.inbox.Once(ctx, k, effect)
 	}
 	return l
-}
-
-// acquireWorker waits for a worker. release may be called more than once.
-func (l *lane) acquireWorker(ctx context.Context) (release func(), err error) {
-	if !l.workers.tryAcquire() {
-		l.waiting.Add(1)
-		defer l.waiting.Add(-1)
-		if err := l.workers.acquire(ctx); err != nil {
-			return nil, err
-		}
-	}
-	return sync.OnceFunc(l.workers.release), nil
 }
 
 // errNoConnection means that a transaction did not begin, because other handlers had the connections.

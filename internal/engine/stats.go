@@ -2,6 +2,7 @@ package engine
 
 import (
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -54,11 +55,33 @@ func (g *Group) Stats() dedup.Stats {
 	return s
 }
 
-// idWatch is the state of [Group.checkID].
-type idWatch struct {
-	mu     sync.Mutex
-	check  *dedup.IDCheck
-	warned time.Time
+// reminder limits a repeated warning to one a minute.
+type reminder struct {
+	mu   sync.Mutex
+	last time.Time
+}
+
+// isDue reports whether the caller may warn now.
+func (r *reminder) isDue() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if time.Since(r.last) < time.Minute {
+		return false
+	}
+	r.last = time.Now()
+	return true
+}
+
+// warnIfLate warns of a delivery whose marker may have expired. Any message may be a repeat if the
+// broker doesn't count deliveries, or if it keeps a log, which a recreated group reads again.
+func (g *Group) warnIfLate(d *broker.Delivery) {
+	isFirst := d.Attempt.Number <= 1 && d.Attempt.Trust != broker.None && d.Position.Offset == 0
+	window := g.e.DB.Window()
+	if isFirst || d.Time.IsZero() || time.Since(d.Time) <= window || !g.lateWarnings.isDue() {
+		return
+	}
+	g.report(d.ID, fmt.Errorf("%s: event %q may be a redelivery, and is %s old; IDs are remembered only for %s, so it may take effect twice; raise Store.Window above the broker's retention",
+		g.Consumer, d.ID, time.Since(d.Time).Round(time.Second), window))
 }
 
 // checkID counts a message whose ID may defeat deduplication, and warns at most once a minute.
@@ -67,19 +90,13 @@ func (g *Group) checkID(m *broker.Message) {
 	if o, foreign := origin.Of(m); foreign && o.Content != "" {
 		checked.ID = o.DedupID // the ID that the producer chose
 	}
-	warning := g.ids.check.Look(&checked)
-	if warning == "" {
+	problem := g.idCheck.Look(&checked)
+	if problem == "" {
 		return
 	}
-	g.counters.suspectIDs.Add(1)
 
-	g.ids.mu.Lock()
-	due := time.Since(g.ids.warned) >= time.Minute
-	if due {
-		g.ids.warned = time.Now()
-	}
-	g.ids.mu.Unlock()
-	if due {
-		g.e.Report(errors.New(warning))
+	g.counters.suspectIDs.Add(1)
+	if g.idWarnings.isDue() {
+		g.report(m.ID, errors.New(problem))
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
+	"strings"
 	"time"
 
 	"github.com/onceline/onceline/broker"
@@ -41,7 +41,11 @@ func (g *Group) startRetries() {
 		for started := 0; started < wanted && (started == 0 || tryAcquire()); started++ {
 			g.e.running.Go(func() {
 				defer goroutines.release()
-				g.work(g.retries, failed.Step{Want: failed.WantDue}, sync.OnceFunc(workers.release))
+				w := &worker{lane: g.retries, isHeld: true}
+				defer w.release()
+				if g.mayLease() && w.acquire(stopping) == nil {
+					g.work(w, failed.Step{Want: failed.WantDue})
+				}
 			})
 		}
 	}
@@ -58,44 +62,51 @@ func (g *Group) continueKeys() {
 			return
 		}
 
-		release, err := g.first.acquireWorker(g.e.stopping)
-		if err != nil {
+		w := &worker{lane: g.first}
+		if err := w.acquire(g.e.stopping); err != nil {
+			w.release()
 			return
 		}
-		g.e.running.Go(func() { g.work(g.first, failed.Step{Want: failed.WantMarker, Marker: marker}, release) })
+		g.e.running.Go(func() {
+			defer w.release()
+			g.work(w, failed.Step{Want: failed.WantMarker, Marker: marker})
+		})
 	}
 }
 
-// work attempts one row after another with a worker of l. The transaction that records an attempt
-// also leases the next row.
-func (g *Group) work(l *lane, s failed.Step, releaseWorker func()) {
-	defer releaseWorker()
-	hasWorker := true
-	for g.e.stopping.Err() == nil || s.Row != nil {
+// work attempts one row after another, beginning with an acquired worker. The transaction that
+// records an attempt also leases the next row.
+func (g *Group) work(w *worker, s failed.Step) {
+	for g.mayLease() || s.Row != nil {
 		row := g.exchange(s)
 		if row == nil {
 			return
 		}
 
 		began := time.Now()
-		s = g.attemptLeased(l, row, hasWorker)
+		s = g.attemptLeased(w, row)
+		isFirst := w.lane == g.first
 		switch {
-		case g.e.stopping.Err() != nil:
-		case l == g.first && l.waiting.Load() == 0:
+		case !g.mayLease():
+		case isFirst && w.waiting.Load() == 0 && !g.IsLimited():
 			s.Want = failed.WantSuccessor
-		case l == g.first: // the key's next row queues behind the events that wait for a worker
-			releaseWorker()
-		case !g.External && time.Since(began) < quickAttempt:
+		case isFirst: // the key's next row queues behind the events that wait for a worker
+			w.release()
+		case g.IsLimited(): // the next retry must wait for the limits before it is leased
+			w.release()
+			g.alarm.set(0)
+		case !g.hasExternal && time.Since(began) < quickAttempt:
 			s.Want = failed.WantDue
-			releaseWorker()
-			hasWorker = false
-		case hasWorker:
+			w.release()
+		case w.isHeld:
 			s.Want = failed.WantDue
 		default: // behind slow retries, a leased row would wait while other replicas have workers
 			g.alarm.set(0)
 		}
 	}
 }
+
+func (g *Group) mayLease() bool { return g.e.stopping.Err() == nil && g.Gate.IsOpen() }
 
 var (
 	errInterrupted = errors.New("the last attempts ended without a result; the event may crash or hang the process")
@@ -104,38 +115,65 @@ var (
 )
 
 // attemptLeased makes the attempt of a row that has just been leased, and returns the step that
-// records it. Without hasWorker, it first waits for a worker of l.
-func (g *Group) attemptLeased(l *lane, row *failed.Row, hasWorker bool) failed.Step {
+// records it. If w is not acquired, it is for the time of the attempt.
+func (g *Group) attemptLeased(w *worker, row *failed.Row) failed.Step {
+	if s, ok := g.identify(row); ok {
+		return s
+	}
+
 	// A row becomes a dead letter only after it was also interrupted while it was isolated.
-	if interruptions := row.Starts - 1; row.WasIsolated() && row.Attempts+interruptions >= g.MaxAttempts {
+	h := g.handlerOf(&row.Message)
+	if interruptions := row.Starts - 1; row.WasIsolated() && row.Attempts+interruptions >= h.MaxAttempts {
 		g.progress.attemptEnded()
-		return failed.Step{Row: row, Result: failed.Result{Err: errInterrupted, Attempts: row.Attempts + interruptions, Dead: true}}
+		return failed.Step{Row: row, Result: failed.Result{Err: errInterrupted, Attempts: row.Attempts + interruptions, Dead: true, HoldsKey: g.HoldKey}}
 	}
 
 	// Once the transaction has begun, it locks the row, so the handler may outlast the lease.
-	wait, cancel := context.WithDeadlineCause(g.e.handling, row.LeasedAt.Add(g.Timeout+leaseMargin/2), errLeaseEnding)
+	wait, cancel := context.WithDeadlineCause(g.e.handling, row.LeasedAt.Add(g.slowest.Timeout+leaseMargin/2), errLeaseEnding)
 	defer cancel()
 	if wait.Err() != nil {
 		return failed.Step{Row: row}
 	}
-	if !hasWorker {
-		release, err := l.acquireWorker(wait)
-		if err != nil {
+	if !w.isHeld {
+		defer w.release()
+		if err := w.acquire(wait); err != nil {
 			return failed.Step{Row: row}
 		}
-		defer release()
 	}
 
-	switch outcome, err := g.attempt(wait, l, row); {
+	switch outcome, err := g.attempt(wait, w, row); {
 	case outcome == dedup.Applied:
-		return failed.Step{Row: row, Succeeded: g.External} // otherwise the row shows the success
+		return failed.Step{Row: row, Succeeded: h.External} // otherwise the row shows the success
+	case err == errGateClosed:
+		return failed.Step{Row: row}
 	case outcome == dedup.Failed:
 		return failed.Step{Row: row, Result: g.resultOf(row, err)}
 	case outcome == dedup.Unknown && !errors.Is(err, errNoConnection):
-		g.e.Report(fmt.Errorf("%s: event %q: the attempt was abandoned, and does not count: %w", g.Consumer, row.ID, err))
+		g.report(row.ID, fmt.Errorf("%s: event %q: the attempt was abandoned, and does not count: %w", g.Consumer, row.ID, err))
 		return failed.Step{Row: row, Result: failed.Result{Delay: pollInterval}}
 	}
 	return failed.Step{Row: row, Result: failed.Result{Delay: contentionDelay}}
+}
+
+// identify replaces a row without an ID by one with the ID that the group can now read, unless that
+// is a copy. It returns the step that ends the old row, or false if the row stays as it is.
+func (g *Group) identify(row *failed.Row) (failed.Step, bool) {
+	if g.Identify == nil || !strings.HasPrefix(row.ID, noIDPrefix) {
+		return failed.Step{}, false
+	}
+	m := row.Message
+	m.ID = ""
+	g.Identify(&m)
+	if m.ID == "" || m.ID == row.ID {
+		return failed.Step{}, false
+	}
+
+	a := g.add(failed.Addition{Row: g.newRow(m)})
+	if a.outcome != dedup.Applied && a.outcome != dedup.Duplicate {
+		return failed.Step{Row: row, Result: failed.Result{Delay: pollInterval}}, true
+	}
+	g.alarm.set(0)
+	return failed.Step{Row: row, Succeeded: true}, true
 }
 
 // step is a request to the table, and the error of its transaction.
@@ -155,7 +193,7 @@ func (g *Group) exchange(request failed.Step) *failed.Row {
 	if s.Row != nil {
 		g.finishRecording(s)
 	} else if err != nil && g.e.stopping.Err() == nil {
-		g.e.Report(fmt.Errorf("%s: begin a retry: %w", g.Consumer, err))
+		g.report("", fmt.Errorf("%s: begin a retry: %w", g.Consumer, err))
 	}
 
 	if next != nil && err != nil { // give the lease up, in case it was committed
@@ -178,7 +216,7 @@ func (g *Group) finishRecording(s *step) {
 			patience = g.e.stopping
 		}
 		if s.err != nil && try == 1 {
-			g.e.Report(fmt.Errorf("%s: event %q: record the attempt's result: %w", g.Consumer, row.ID, s.err))
+			g.report(row.ID, fmt.Errorf("%s: event %q: record the attempt's result: %w", g.Consumer, row.ID, s.err))
 		}
 		if s.Status == failed.Recorded || s.Status == failed.Finished {
 			possibly = s.Status
@@ -195,7 +233,7 @@ func (g *Group) finishRecording(s *step) {
 	case s.Status == failed.Recorded, s.Status == failed.LeaseLost && possibly == failed.Recorded:
 		g.announce(row, s.Result)
 	case s.Status == failed.LeaseLost && possibly == 0 && (s.Succeeded || s.Result.Err != nil):
-		g.e.Report(fmt.Errorf("%s: event %q: record the attempt's result: %w", g.Consumer, row.ID, errLeaseLost))
+		g.report(row.ID, fmt.Errorf("%s: event %q: record the attempt's result: %w", g.Consumer, row.ID, errLeaseLost))
 	}
 	if possibly != 0 {
 		g.alarm.set(0)

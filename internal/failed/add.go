@@ -95,6 +95,10 @@ func (t *Table) AddAll(ctx context.Context, tx *sql.Tx, additions []*Addition) e
 		if r.state == scheduled && r.keyHash != 0 {
 			scheduledRows[r.keyHash] = head{untried: a.Result.Err == nil}
 		}
+		if r.state == dead && a.Result.HoldsKey && r.keyHash != 0 {
+			added = append(added, newHold(a.Row, keyWaits))
+			scheduledRows[r.keyHash] = head{}
+		}
 	}
 	if len(added) == 0 {
 		return nil

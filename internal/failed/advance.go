@@ -124,6 +124,7 @@ type advance struct {
 	// These are the changes to write.
 	finished, deleted []dedup.Marker
 	results           []recordedResult
+	holds             []newRow
 	successors        []head // blocked rows that become scheduled, unless they are leased
 	leased            map[dedup.Marker]*Row
 
@@ -216,6 +217,10 @@ func (a *advance) endAttempt(s *Step, h head) {
 			a.nextDue = min(a.nextDue, r.delay)
 			return
 		}
+		if r.state == dead && s.Result.HoldsKey && h.keyHash != 0 {
+			a.holds = append(a.holds, newHold(s.Row, false))
+			return
+		}
 	case s.Row.justAdded:
 		s.Status = Finished
 		a.deleted = append(a.deleted, h.marker)
@@ -290,6 +295,9 @@ func (a *advance) writes() (statements []sqlstore.Statement) {
 	}
 	if len(a.results) > 0 {
 		statements = append(statements, t.recordResults(a.results))
+	}
+	if len(a.holds) > 0 {
+		statements = append(statements, t.deleteRows(holdMarkers(a.holds), "TRUE"), t.insert(a.holds))
 	}
 
 	var promoted []dedup.Marker

@@ -181,7 +181,7 @@ func (t *Table) mayRun(r *Row, pipelined bool) sqlstore.Condition {
 		marker = fmt.Sprintf(`E'\\x%x'`, r.marker.Bytes)
 	}
 
-	rows := "SELECT 1 FROM " + t.prefix + tableName + " f WHERE "
+	rows := "SELECT 1 FROM " + t.store.Prefix + tableName + " f WHERE "
 	c.SQL = "NOT EXISTS (" + rows + "f.marker = " + marker + ")"
 	if r.keyHash == 0 {
 		return c

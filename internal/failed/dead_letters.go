@@ -94,7 +94,7 @@ func (t *Table) listDead(ctx context.Context, f Filter, after int64, limit int, 
 	query := "SELECT seq, consumer, reason, last_error, attempts, due, length(headers) + length(body), " + columns +
 		" FROM {table}" + where + " AND seq > ? ORDER BY seq LIMIT ?"
 
-	err = t.query(ctx, t.db.SQL, into, func() {
+	err = t.store.Query(ctx, t.db.SQL, into, func() {
 		d.Topic, d.Group, _ = strings.Cut(consumer, "/")
 		d.Message = m.message()
 		d.FailedAt = time.UnixMicro(due)
@@ -156,7 +156,7 @@ func (t *Table) Reasons(ctx context.Context, f Filter) (counts []ReasonCount, er
 	var c ReasonCount
 	var consumer string
 	where, args := f.where()
-	err = t.query(ctx, t.db.SQL, []any{&consumer, &c.Reason, &c.Count}, func() {
+	err = t.store.Query(ctx, t.db.SQL, []any{&consumer, &c.Reason, &c.Count}, func() {
 		c.Topic, c.Group, _ = strings.Cut(consumer, "/")
 		counts = append(counts, c)
 	}, "SELECT consumer, reason, count(*) FROM {table}"+where+" GROUP BY consumer, reason ORDER BY 3 DESC, 1, 2 LIMIT ?", append(args, MaxReasons)...)
@@ -175,7 +175,7 @@ type GroupCount struct {
 func (t *Table) Counts(ctx context.Context) (counts []GroupCount, err error) {
 	var c GroupCount
 	var consumer string
-	err = t.query(ctx, t.db.SQL, []any{&consumer, &c.Retrying, &c.Blocked, &c.Dead}, func() {
+	err = t.store.Query(ctx, t.db.SQL, []any{&consumer, &c.Retrying, &c.Blocked, &c.Dead}, func() {
 		c.Topic, c.Group, _ = strings.Cut(consumer, "/")
 		counts = append(counts, c)
 	}, "SELECT consumer, count(CASE state WHEN "+sqlScheduled+" THEN 1 END), count(CASE state WHEN "+sqlBlocked+" THEN 1 END), count(CASE state WHEN "+sqlDead+" THEN 1 END) "+
@@ -195,7 +195,7 @@ func (t *Table) Amend(ctx context.Context, topic, group, id string, change func(
 	marker := markerOf(Consumer(topic, group), id)
 	return t.Transact(ctx, func(tx *sql.Tx) error {
 		var stored storedMessage
-		found, err := t.queryRow(ctx, tx, stored.fields(), "SELECT "+messageColumns+" FROM {table} WHERE marker = ? AND state = "+sqlDead+t.forUpdate(), marker)
+		found, err := t.store.QueryRow(ctx, tx, stored.fields(), "SELECT "+messageColumns+" FROM {table} WHERE marker = ? AND state = "+sqlDead+t.forUpdate(), marker)
 		if err != nil {
 			return err
 		}
@@ -207,7 +207,7 @@ func (t *Table) Amend(ctx context.Context, topic, group, id string, change func(
 		if err != nil {
 			return err
 		}
-		_, err = t.exec(ctx, tx, "UPDATE {table} SET body = ?, headers = ?, token = ? WHERE marker = ?", notNull(m.Body), encodeHeaders(m.Headers), rand.Int64(), marker)
+		_, err = t.store.Exec(ctx, tx, "UPDATE {table} SET body = ?, headers = ?, token = ? WHERE marker = ?", notNull(m.Body), encodeHeaders(m.Headers), rand.Int64(), marker)
 		return err
 	})
 }
@@ -230,7 +230,7 @@ func (t *Table) Delete(ctx context.Context, f Filter, progress func(done int)) (
 // transactions. It leaves out the messages that fail after it has begun.
 func (t *Table) updateDead(ctx context.Context, f Filter, progress func(int), assignments func(*builder) string) (total int, err error) {
 	var began, seq int64
-	if _, err := t.queryRow(ctx, t.db.SQL, []any{&began}, "SELECT {now}"); err != nil {
+	if _, err := t.store.QueryRow(ctx, t.db.SQL, []any{&began}, "SELECT {now}"); err != nil {
 		return 0, err
 	}
 
@@ -238,7 +238,7 @@ func (t *Table) updateDead(ctx context.Context, f Filter, progress func(int), as
 	for {
 		var r Row
 		var rows []*Row
-		err := t.query(ctx, t.db.SQL, []any{&seq, markerColumn{&r.marker}, &r.keyHash}, func() { rows = append(rows, new(r)) },
+		err := t.store.Query(ctx, t.db.SQL, []any{&seq, markerColumn{&r.marker}, &r.keyHash}, func() { rows = append(rows, new(r)) },
 			"SELECT seq, marker, coalesce(key_hash, 0) FROM {table}"+where+" AND due <= ? AND seq > ? ORDER BY seq LIMIT ?", append(args, began, seq, batchSize)...)
 		if err != nil || len(rows) == 0 {
 			return total, err
@@ -254,6 +254,9 @@ func (t *Table) updateDead(ctx context.Context, f Filter, progress func(int), as
 		err = t.Transact(ctx, func(tx *sql.Tx) error {
 			session := t.store.Session(tx)
 			if err := session.Run(ctx, append(slices.Concat(restrict, t.keyLocks(keys)), update)...); err != nil {
+				return err
+			}
+			if err := t.releaseHolds(ctx, session, rows); err != nil {
 				return err
 			}
 			return t.scheduleOldest(ctx, session, keys)

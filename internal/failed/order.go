@@ -2,8 +2,9 @@ package failed
 
 import (
 	"context"
-	"database/sql"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/onceline/onceline/dedup"
@@ -120,15 +121,23 @@ func (t *Table) hasSeveralWriters(ctx context.Context) (bool, error) {
 	}
 	var name, value string
 	several := false
-	err := t.query(ctx, t.db.SQL, []any{&name, &value}, func() {
+	err := t.store.Query(ctx, t.db.SQL, []any{&name, &value}, func() {
 		several = several || name == "wsrep_on" && value == "ON" || name != "wsrep_on" && value == "OFF"
 	}, "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('wsrep_on', 'group_replication_single_primary_mode')")
 	return several, err
 }
 
-// lockKeys runs [Table.keyLocks].
-func (t *Table) lockKeys(ctx context.Context, tx *sql.Tx, hashes ...int64) error {
-	return t.store.Session(tx).Run(ctx, t.keyLocks(hashes)...)
+// checkClusterLock falls back to the lock of a single node if the user may not delete lock rows.
+// Otherwise no message with a key could be stored.
+func (t *Table) checkClusterLock(ctx context.Context) {
+	if !t.multiWriter {
+		return
+	}
+	_, err := t.store.Exec(ctx, t.db.SQL, "DELETE FROM {table}_lock WHERE 1 = 0")
+	if err != nil && strings.HasPrefix(err.Error(), "Error 1142 ") { // the command is denied
+		t.multiWriter = false
+		t.warning = fmt.Errorf("grant DELETE on %s_lock; without it, events can stay blocked if replicas write to different nodes of the cluster: %w", tableName, err)
+	}
 }
 
 // scheduleOldest makes the oldest waiting row of each locked key its scheduled row. If an attempt of

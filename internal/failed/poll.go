@@ -89,9 +89,13 @@ func (t *Table) FinishApplied(ctx context.Context) error {
 	}
 }
 
-// Expire deletes the finished rows that are older than the inbox's window. It implements
-// [dedup.Expirer].
+// Expire deletes the finished rows that are older than the inbox's window, and the holds that have
+// no dead letter. It implements [dedup.Expirer].
 func (t *Table) Expire(ctx context.Context) (total int64, err error) {
+	if err := t.releaseOrphanedHolds(ctx); err != nil {
+		return 0, err
+	}
+
 	for {
 		rows, err := t.overdueRows(ctx, sqlFinished)
 		if err != nil || len(rows) == 0 {
@@ -144,13 +148,13 @@ func (t *Table) CheckWritable(ctx context.Context) error {
 func (t *Table) probe(ctx context.Context, conn *sql.Conn) error {
 	if t.dialect == sqlstore.Postgres {
 		var readOnly string
-		if _, err := t.queryRow(ctx, conn, []any{&readOnly}, "SELECT current_setting('transaction_read_only')"); err != nil || readOnly == "off" {
+		if _, err := t.store.QueryRow(ctx, conn, []any{&readOnly}, "SELECT current_setting('transaction_read_only')"); err != nil || readOnly == "off" {
 			return err
 		}
 		return errReadOnly
 	}
 
-	_, err := t.exec(ctx, conn, "UPDATE {table} SET due = due WHERE 1 = 0")
+	_, err := t.store.Exec(ctx, conn, "UPDATE {table} SET due = due WHERE 1 = 0")
 	if err == nil || t.db.Fault(err) == dedup.Lost {
 		return err
 	}

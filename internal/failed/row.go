@@ -58,6 +58,9 @@ func markerOf(consumer, id string) []byte {
 // Marker returns the row's marker in the inbox.
 func (r *Row) Marker() dedup.Marker { return r.marker }
 
+// WithoutKeyOrder makes a new row independent of the other rows of its key.
+func (r *Row) WithoutKeyOrder() { r.keyHash = 0 }
+
 // IsLeased reports whether the row is in the table, with a lease for an attempt.
 func (r *Row) IsLeased() bool { return r.Starts > 0 }
 
@@ -76,6 +79,8 @@ type Result struct {
 	Err      error // nil if the attempt was abandoned, and so does not count
 	Attempts int   // the new value of Row.Attempts
 	Dead     bool
+	// HoldsKey makes a dead letter block its key; see hold.go.
+	HoldsKey bool
 	Delay    time.Duration // until the next attempt
 }
 

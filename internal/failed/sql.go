@@ -1,7 +1,6 @@
 package failed
 
 import (
-	"context"
 	"encoding/hex"
 	"strconv"
 	"strings"
@@ -9,53 +8,8 @@ import (
 
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/internal/sqlstore"
+	"github.com/onceline/onceline/internal/sqltable"
 )
-
-// expand translates a statement into the table's dialect. In statement, ? is a parameter, {table}
-// is the table, and {now} is the time. A server's own clock is used, so that replicas agree on it.
-func (t *Table) expand(statement string) string {
-	now := strconv.FormatInt(time.Now().UnixMicro(), 10)
-	switch t.dialect {
-	case sqlstore.MySQL:
-		now = "timestampdiff(MICROSECOND, '1970-01-01', utc_timestamp(6))"
-	case sqlstore.Postgres:
-		now = "(extract(epoch FROM statement_timestamp()) * 1000000)::bigint"
-		parts := strings.Split(statement, "?")
-		for i := range len(parts) - 1 {
-			parts[i] += "$" + strconv.Itoa(i+1)
-		}
-		statement = strings.Join(parts, "")
-	}
-	return strings.ReplaceAll(strings.ReplaceAll(statement, "{now}", now), "{table}", t.prefix+tableName)
-}
-
-// exec runs a statement, and reports whether it changed a row.
-func (t *Table) exec(ctx context.Context, q sqlstore.Querier, statement string, args ...any) (changed bool, err error) {
-	var n int64
-	err = sqlstore.Plain{Querier: q}.Run(ctx, sqlstore.Statement{SQL: t.expand(statement), Args: args, Changed: &n})
-	return n > 0, err
-}
-
-// query scans each row of a result into the pointers in into, and then calls visit.
-func (t *Table) query(ctx context.Context, q sqlstore.Querier, into []any, visit func(), query string, args ...any) error {
-	return sqlstore.Plain{Querier: q}.Run(ctx, sqlstore.Statement{SQL: t.expand(query), Args: args, Each: scanInto(into, visit)})
-}
-
-// queryRow scans the row of a result that has at most one.
-func (t *Table) queryRow(ctx context.Context, q sqlstore.Querier, into []any, query string, args ...any) (found bool, err error) {
-	err = t.query(ctx, q, into, func() { found = true }, query, args...)
-	return found, err
-}
-
-func scanInto(into []any, visit func()) func(func(...any) error) error {
-	return func(scan func(...any) error) error {
-		if err := scan(into...); err != nil {
-			return err
-		}
-		visit()
-		return nil
-	}
-}
 
 // The table is usually empty when PostgreSQL analyzes it. A prepared statement would then keep a
 // plan that scans the table, also during a burst of failures. These settings allow only index scans.
@@ -88,12 +42,12 @@ type builder struct {
 func (t *Table) build() *builder { return &builder{t: t} }
 
 func (b *builder) statement(text string) sqlstore.Statement {
-	return sqlstore.Statement{SQL: b.t.expand(text), Args: b.args}
+	return sqlstore.Statement{SQL: b.t.store.Expand(text), Args: b.args}
 }
 
 func (b *builder) query(text string, into []any, visit func()) sqlstore.Statement {
 	s := b.statement(text)
-	s.Each = scanInto(into, visit)
+	s.Each = sqltable.ScanInto(into, visit)
 	return s
 }
 

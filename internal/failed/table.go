@@ -13,7 +13,7 @@
 //
 // A handler's transaction can't hold that lock. So it only marks its scheduled row as applied, by
 // clearing the consumer. An applied row is never taken again, and blocks its key until
-// [Table.Advance] finishes it.
+// [Table.Advance] finishes it. A dead letter can block its key in the same way; see hold.go.
 package failed
 
 import (
@@ -27,8 +27,8 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/dedup"
-	"github.com/onceline/onceline/internal/sleep"
 	"github.com/onceline/onceline/internal/sqlstore"
+	"github.com/onceline/onceline/internal/sqltable"
 )
 
 const tableName = "onceline_failed"
@@ -54,11 +54,11 @@ var ErrNoTable = errors.New("the table " + tableName + " does not exist, or this
 // Table is the table of one database. It is safe for concurrent use.
 type Table struct {
 	db      *dedup.DB
-	store   sqlstore.Extension
+	store   *sqltable.Table
 	dialect sqlstore.Dialect
-	prefix  string
 	// multiWriter is set for a MySQL cluster in which several nodes accept writes.
 	multiWriter bool
+	warning     error
 	// refusedAt is when [Table.CheckWritable] last found a connection that can't write.
 	refusedAt atomic.Pointer[time.Time]
 }
@@ -66,32 +66,32 @@ type Table struct {
 // Open returns the table of db. If it is missing, Open creates it or returns [ErrNoTable]. Several
 // processes may create it at once.
 func Open(ctx context.Context, db *dedup.DB, create bool) (*Table, error) {
-	store, err := sqlstore.ExtensionOf(ctx, db.SQLStore)
+	store, err := sqltable.New(ctx, db, tableName)
 	if err != nil {
 		return nil, err
 	}
-	t := &Table{db: db, store: store, dialect: store.Dialect, prefix: store.Prefix}
+	t := &Table{db: db, store: store, dialect: store.Dialect}
 	if t.multiWriter, err = t.hasSeveralWriters(ctx); err != nil {
 		return nil, fmt.Errorf("read the server's cluster settings: %w", err)
 	}
 
-	switch exists, err := t.exists(ctx, db.SQL); {
+	switch exists, err := store.Exists(ctx); {
 	case err != nil:
 		return nil, fmt.Errorf("look up the table %s: %w", tableName, err)
 	case exists:
+		t.checkClusterLock(ctx)
 		return t, nil
 	case !create:
-		return nil, fmt.Errorf("%w; %s", ErrNoTable, t.remedy())
+		return nil, fmt.Errorf("%w; %s", ErrNoTable, t.store.Remedy())
 	}
-	if err := t.create(ctx); err != nil {
-		return nil, fmt.Errorf("create the table %s: %w; %s", tableName, err, t.remedy())
+	if err := store.Create(ctx, Schema(t.dialect, store.Prefix)); err != nil {
+		return nil, fmt.Errorf("create the table %s: %w; %s", tableName, err, t.store.Remedy())
 	}
 	return t, nil
 }
 
-func (t *Table) remedy() string {
-	return fmt.Sprintf("apply the SQL of 'onceline schema %s --service', and grant SELECT, INSERT, UPDATE and DELETE on its tables", t.dialect)
-}
+// Warning returns the problem that [Open] has found and worked around, or nil.
+func (t *Table) Warning() error { return t.warning }
 
 // StartPipelining saves round trips in all later transactions of the store, if the store can.
 func (t *Table) StartPipelining() {
@@ -111,21 +111,11 @@ func (t *Table) Verify(ctx context.Context) error {
 		statements = append(statements, "INSERT INTO {table}_lock SELECT 0 FROM DUAL WHERE 1 = 0 ON DUPLICATE KEY UPDATE slot = slot")
 	}
 	for _, statement := range statements {
-		if _, err := t.exec(ctx, t.db.SQL, statement); err != nil {
-			return fmt.Errorf("check the table %s: %w; %s", tableName, err, t.remedy())
+		if _, err := t.store.Exec(ctx, t.db.SQL, statement); err != nil {
+			return fmt.Errorf("check the table %s: %w; %s", tableName, err, t.store.Remedy())
 		}
 	}
 	return nil
-}
-
-func (t *Table) exists(ctx context.Context, s sqlstore.Querier) (exists bool, err error) {
-	query := map[sqlstore.Dialect]string{
-		sqlstore.Postgres: "SELECT to_regclass(?) IS NOT NULL",
-		sqlstore.MySQL:    "SELECT count(*) FROM information_schema.tables WHERE table_schema = database() AND table_name = ?",
-		sqlstore.SQLite:   "SELECT count(*) FROM sqlite_master WHERE name = ?",
-	}[t.dialect]
-	_, err = t.queryRow(ctx, s, []any{&exists}, query, t.prefix+tableName)
-	return exists, err
 }
 
 //go:embed schema
@@ -137,35 +127,7 @@ func Schema(d sqlstore.Dialect, prefix string) string {
 	return strings.NewReplacer("{table}", prefix+tableName, "\r\n", "\n").Replace(string(text))
 }
 
-func (t *Table) create(ctx context.Context) error {
-	apply := func(s sqlstore.Querier) error {
-		for statement := range strings.SplitSeq(Schema(t.dialect, t.prefix), ";\n\n") {
-			if _, err := s.ExecContext(ctx, statement); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	if t.dialect == sqlstore.MySQL { // DDL would end a transaction
-		return apply(t.db.SQL)
-	}
-	return t.Transact(ctx, func(tx *sql.Tx) error {
-		if err := t.lockKeys(ctx, tx, 1); err != nil { // any fixed key serializes the processes
-			return err
-		}
-		return apply(tx)
-	})
-}
-
-// conflictTries is the maximum number of attempts at a transaction that conflicts with others.
-const conflictTries = 10
-
 // Transact runs f in a transaction of the store, and retries after a deadlock or a lock timeout.
 func (t *Table) Transact(ctx context.Context, f func(tx *sql.Tx) error) error {
-	for try := 1; ; try++ {
-		err := t.db.Transact(ctx, f)
-		if err == nil || try == conflictTries || t.db.Fault(err) != dedup.Busy || !sleep.For(ctx, time.Duration(try)*10*time.Millisecond) {
-			return err
-		}
-	}
+	return t.store.Transact(ctx, f)
 }

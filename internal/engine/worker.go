@@ -1,0 +1,155 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/onceline/onceline/internal/sleep"
+)
+
+// A worker is one goroutine's right to run a handler in a lane. In a group with limits, that
+// includes one of its slots and one call of its rate. Those are acquired before a lease or a
+// connection, so that waiting for them costs no attempt.
+type worker struct {
+	*lane
+	isHeld  bool // it is among the lane's workers
+	hasSlot bool
+	hasCall bool // the rate allows a call, which has not been made yet
+}
+
+// acquire waits until the worker may run a handler. It returns the cause of ctx if that ends first.
+func (w *worker) acquire(ctx context.Context) error {
+	if !w.isHeld && !w.workers.tryAcquire() {
+		w.waiting.Add(1)
+		err := w.workers.acquire(ctx)
+		w.waiting.Add(-1)
+		if err != nil {
+			return err
+		}
+	}
+	w.isHeld = true
+
+	g := w.g
+	if g.slots != nil && !w.hasSlot {
+		if err := g.slots.acquire(ctx); err != nil {
+			return err
+		}
+		w.hasSlot = true
+	}
+	if g.rate != nil && !w.hasCall {
+		if err := g.awaitRate(ctx); err != nil {
+			return err
+		}
+		w.hasCall = true
+	}
+	return nil
+}
+
+// release undoes acquire, also after an error. It may be called more than once.
+func (w *worker) release() {
+	if w.hasCall {
+		w.hasCall = false
+		w.g.rate.passOn()
+	}
+	if w.hasSlot {
+		w.hasSlot = false
+		w.g.slots.release()
+	}
+	if w.isHeld {
+		w.isHeld = false
+		w.workers.release()
+	}
+}
+
+// IsLimited reports whether attempts may wait for more than a worker, and so for any length of time.
+func (g *Group) IsLimited() bool { return g.slots != nil || g.rate != nil }
+
+var errStopping = errors.New("the service is stopping")
+
+// awaitRate waits until the group's rate allows a call. It reports the limiter's errors, and retries.
+func (g *Group) awaitRate(parent context.Context) error {
+	// The limiter gets no deadline, because it might refuse to wait.
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
+	defer cancel(nil)
+	defer context.AfterFunc(parent, func() { cancel(context.Cause(parent)) })()
+	defer context.AfterFunc(g.e.stopping, func() { cancel(errStopping) })()
+
+	if err := g.rate.turn.acquire(ctx); err != nil {
+		return err
+	}
+	defer g.rate.turn.release()
+
+	for {
+		err := g.rate.wait(ctx)
+		if err == nil {
+			return nil
+		}
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		g.rate.setFailure(err)
+		g.report("", fmt.Errorf("%s: the function of RateLimit has failed, so no handler runs: %w", g.Consumer, err))
+		sleep.For(ctx, pollInterval)
+	}
+}
+
+// rate limits how often a group's handlers start.
+type rate struct {
+	limit func(context.Context) error
+	turn  semaphore // only one worker at a time waits for limit
+
+	mu        sync.Mutex
+	interrupt context.CancelCauseFunc // nil unless a worker waits for limit
+	failure   error                   // of the last call of limit
+}
+
+var errPassedOn = errors.New("another worker has passed on its call")
+
+// wait calls the limiter. The caller must have the turn.
+func (r *rate) wait(parent context.Context) error {
+	ctx, cancel := context.WithCancelCause(parent)
+	defer cancel(nil)
+	r.setInterrupt(cancel)
+	err := callRecovering(func() error { return r.limit(ctx) })
+	r.setInterrupt(nil)
+
+	if err != nil && context.Cause(ctx) != errPassedOn {
+		return err
+	}
+	r.setFailure(nil)
+	return nil
+}
+
+func (r *rate) setInterrupt(interrupt context.CancelCauseFunc) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.interrupt = interrupt
+}
+
+func (r *rate) setFailure(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.failure = err
+}
+
+// passOn gives an unused call to the worker that waits, if there is one. Otherwise each event that
+// is stored behind its key would cost two calls, and a key near the limit would never catch up.
+func (r *rate) passOn() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.interrupt != nil {
+		r.interrupt(errPassedOn)
+	}
+}
+
+// state reports whether a worker waits for the limiter, and returns the limiter's last error.
+func (r *rate) state() (isWaiting bool, failure error) {
+	if r == nil {
+		return false, nil
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.interrupt != nil, r.failure
+}

@@ -1,0 +1,105 @@
+package failed
+
+import (
+	"context"
+	"database/sql"
+	"slices"
+	"time"
+
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/internal/sqlstore"
+)
+
+// A dead letter holds its key through a second row, its hold. A hold looks like an applied row whose
+// lease never ends, so replicas of every release wait behind it, whatever their options. It has the
+// dead letter's ID, and its marker with the last byte inverted.
+
+// holdTime is the lease of a hold. Other leases are shorter than half of it.
+const holdTime = 200 * 365 * 24 * time.Hour
+
+// newHold returns the hold of a dead letter. If its key has a scheduled row, it queues behind that.
+func newHold(deadLetter *Row, keyWaits bool) newRow {
+	r := &Row{Message: broker.Message{ID: deadLetter.ID}, consumer: Applied, marker: counterpart(deadLetter.marker), keyHash: deadLetter.keyHash}
+	hold := newRow{Row: r, starts: 1, delay: holdTime, reason: "a dead letter holds the key"} // no row overtakes one that has started
+	if keyWaits {
+		hold.state = blocked
+	}
+	return hold
+}
+
+// counterpart converts between the markers of a dead letter and of its hold.
+func counterpart(m dedup.Marker) dedup.Marker {
+	m.Bytes[len(m.Bytes)-1] ^= 0xff
+	return m
+}
+
+func holdMarkers(holds []newRow) []dedup.Marker {
+	markers := make([]dedup.Marker, len(holds))
+	for i, h := range holds {
+		markers[i] = h.marker
+	}
+	return markers
+}
+
+// releaseHolds deletes the holds of those rows that are no longer dead. The caller has locked their
+// keys, and must call [Table.scheduleOldest] next.
+func (t *Table) releaseHolds(ctx context.Context, session sqlstore.Session, rows []*Row) error {
+	if len(keysOf(rows)) == 0 {
+		return nil
+	}
+	found := map[dedup.Marker]head{}
+	if err := session.Run(ctx, t.findRows(markersOf(rows), "", found)); err != nil {
+		return err
+	}
+
+	var holds []dedup.Marker
+	for _, r := range rows {
+		if h, ok := found[r.marker]; !ok || h.state != dead {
+			holds = append(holds, counterpart(r.marker))
+		}
+	}
+	if len(holds) == 0 {
+		return nil
+	}
+	return session.Run(ctx, t.deleteRows(holds, "consumer = ''"))
+}
+
+// releaseOrphanedHolds lets the keys continue whose dead letter was retried or deleted by SQL, or by
+// a release that knows no holds.
+func (t *Table) releaseOrphanedHolds(ctx context.Context) error {
+	var deadLetters []*Row
+	b := t.build()
+	query := "SELECT " + headColumns + " FROM " + t.by(dueIndex) + " WHERE consumer = '' AND state = " + sqlScheduled + " AND due > " + b.after(holdTime/2)
+	err := t.read(ctx, b.heads(query, func(h head) {
+		deadLetters = append(deadLetters, &Row{marker: counterpart(h.marker), keyHash: h.keyHash})
+	}))
+	if err != nil {
+		return err
+	}
+
+	for rows := range slices.Chunk(deadLetters, batchSize) {
+		err := t.withKeysLocked(ctx, rows, func(session sqlstore.Session) error {
+			if err := t.releaseHolds(ctx, session, rows); err != nil {
+				return err
+			}
+			return t.scheduleOldest(ctx, session, keysOf(rows))
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// withKeysLocked runs f in a transaction that has locked the keys of rows.
+func (t *Table) withKeysLocked(ctx context.Context, rows []*Row, f func(sqlstore.Session) error) error {
+	restrict, _ := t.indexesOnly()
+	return t.Transact(ctx, func(tx *sql.Tx) error {
+		session := t.store.Session(tx)
+		if err := session.Queue(ctx, slices.Concat(restrict, t.keyLocks(keysOf(rows)))...); err != nil {
+			return err
+		}
+		return f(session)
+	})
+}

@@ -1,0 +1,190 @@
+package service
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/onceline/onceline"
+	"github.com/onceline/onceline/broker"
+)
+
+// overlap records the calls of a handler.
+type overlap struct {
+	mu            sync.Mutex
+	running, most int
+	starts        []time.Time
+}
+
+func (o *overlap) run(d time.Duration) {
+	o.mu.Lock()
+	o.running++
+	o.most = max(o.most, o.running)
+	o.starts = append(o.starts, time.Now())
+	o.mu.Unlock()
+
+	time.Sleep(d)
+
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.running--
+}
+
+// count returns the number of calls that have ended.
+func (o *overlap) count() int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return len(o.starts) - o.running
+}
+
+func healthStatus(s *onceline.Service) (int, string) {
+	response := httptest.NewRecorder()
+	s.Admin().ServeHTTP(response, httptest.NewRequest("GET", "/health", nil))
+	return response.Code, response.Body.String()
+}
+
+func TestMaxConcurrentCoversFirstAttemptsRetriesAndBlockedEvents(t *testing.T) {
+	for _, limit := range []int{1, 3, 12} {
+		t.Run(fmt.Sprint(limit), func(t *testing.T) {
+			inVirtualTime(t, func(y *system) {
+				var calls overlap
+				r := y.startCalling(func(ctx context.Context, e event) error {
+					calls.run(time.Second)
+					return failOnce(ctx, nil, e)
+				}, onceline.MaxConcurrent(limit), onceline.Timeout(2*time.Second), onceline.MaxAttempts(2))
+
+				var ids []string
+				for _, key := range numbered("k", 20) {
+					ids = append(ids, numbered(key+"-", 2)...)
+				}
+				y.publish(r, ids...)
+				y.await("all calls", func() bool { return calls.count() == 2*len(ids) })
+				y.awaitRows(0, "onceline_failed WHERE state < 3")
+				equal(y.T, "calls at once", []int{calls.most}, limit)
+			})
+		})
+	}
+}
+
+func TestRateLimitSpacesAllAttemptsAndSpendsNone(t *testing.T) {
+	const interval, events = 70 * time.Second, 3 // longer than a lease, and than a stall
+	for _, external := range []bool{false, true} {
+		t.Run(fmt.Sprint("external=", external), func(t *testing.T) {
+			inVirtualTime(t, func(y *system) {
+				var calls overlap
+				call := func(ctx context.Context, e event) error {
+					calls.run(0)
+					return failOnce(ctx, nil, e)
+				}
+				options := []onceline.HandlerOption{onceline.RateLimit(rate.NewLimiter(rate.Every(interval), 1).Wait), onceline.MaxAttempts(2), onceline.Timeout(time.Second)}
+				var r replica
+				if external {
+					r = y.startCalling(call, options...)
+				} else {
+					r = y.start(func(ctx context.Context, _ *sql.Tx, e event) error { return call(ctx, e) }, options...)
+				}
+
+				y.publish(r, "a-0", "a-1", "b")
+				for began := time.Now(); calls.count() < 2*events; {
+					time.Sleep(10 * time.Second)
+					if status, body := healthStatus(r.Service); status != 200 || time.Since(began) > 4*events*interval {
+						y.Fatalf("after %d calls, /health is %d %s", calls.count(), status, body)
+					}
+				}
+				y.awaitRows(0, "onceline_failed WHERE state < 3")
+
+				for i := 1; i < len(calls.starts); i++ {
+					if gap := calls.starts[i].Sub(calls.starts[i-1]); gap < interval-time.Second {
+						y.Errorf("call %d came %s after the one before", i, gap)
+					}
+				}
+				equal(y.T, "reports", []int{len(y.reports)}, events)
+			})
+		})
+	}
+}
+
+func TestKeyNearItsRateLimitRecoversFromFailures(t *testing.T) {
+	inVirtualTime(t, func(y *system) {
+		var failing atomic.Bool
+		y.start(func(context.Context, *sql.Tx, event) error {
+			if failing.Load() {
+				return errRefused
+			}
+			return nil
+		}, onceline.RateLimit(rate.NewLimiter(2, 1).Wait))
+		sent, _ := y.feed(625*time.Millisecond, func(n int) string { return fmt.Sprint("k-", n) })
+
+		failing.Store(true)
+		time.Sleep(10 * time.Second)
+		failing.Store(false)
+		y.await("the recovery", func() bool {
+			time.Sleep(time.Second)
+			return y.count(waitingRows) == 0 && int(sent.Load())-y.count("effects") < 3
+		})
+	})
+}
+
+func TestFailingRateLimitIsReportedAndRetried(t *testing.T) {
+	inVirtualTime(t, func(y *system) {
+		var fixed atomic.Bool
+		r := y.start(succeed, onceline.MaxAttempts(1), onceline.RateLimit(func(context.Context) error {
+			if !fixed.Load() {
+				return errors.New("the limiter's store is down")
+			}
+			return nil
+		}))
+		y.publish(r, "a")
+		time.Sleep(5 * time.Second)
+		if status, body := healthStatus(r.Service); status != 503 || !strings.Contains(body, "RateLimit") || !y.reported("store is down") {
+			y.Errorf("/health is %d %s", status, body)
+		}
+
+		fixed.Store(true)
+		y.awaitRows(1, "effects")
+		if status, body := healthStatus(r.Service); status != 200 {
+			y.Errorf("/health is %d %s", status, body)
+		}
+	})
+}
+
+func TestShutdownDoesNotWaitForTheRateLimit(t *testing.T) {
+	inVirtualTime(t, func(y *system) {
+		r := y.start(succeed, onceline.RateLimit(rate.NewLimiter(rate.Every(time.Hour), 1).Wait))
+		y.publish(r, "a", "b", "c")
+		y.awaitRows(1, "effects")
+		began := time.Now()
+		r.stop()
+		if took := time.Since(began); took > 5*time.Second {
+			y.Errorf("stopping took %s of virtual time", took)
+		}
+
+		y.start(succeed)
+		y.awaitRows(3, "effects")
+	})
+}
+
+func TestBadLimitsAndKeyOptionsAreInvalid(t *testing.T) {
+	for want, options := range map[string][]onceline.HandlerOption{
+		"MaxConcurrent is 0":     {onceline.MaxConcurrent(0)},
+		"RateLimit needs":        {onceline.RateLimit(nil)},
+		"HoldKey and NoKeyOrder": {onceline.HoldKey(), onceline.NoKeyOrder()},
+	} {
+		inVirtualTime(t, func(y *system) {
+			s := y.open()
+			onceline.NewTopic[string](s, "orders").Handle("billing", succeed, options...)
+			if err := s.Run(y.Context()); !errors.Is(err, broker.ErrInvalid) || !strings.Contains(err.Error(), want) {
+				y.Errorf("got %v, want %q", err, want)
+			}
+		})
+	}
+}
