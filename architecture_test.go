@@ -51,7 +51,7 @@ var rules = []struct{ packages, imports string }{
 	{".", "broker/... dedup dedup/otel internal/console internal/engine internal/failed internal/sleep internal/kept internal/roster internal/sqlstore internal/urltext internal/warning external"},
 	{"broker/boundary", ""},
 	{"broker", "internal/handover internal/receiveloop internal/urltext"},
-	{"broker/otel", "broker external"},
+	{"broker/otel", "broker internal/receiveloop external"},
 	{"broker/...", "broker broker/boundary internal/handover internal/origin internal/receiveloop internal/redrive internal/sleep internal/throttle internal/transfer"},
 	{"brokertest/...", "broker broker/boundary internal/bubbletest"},
 

@@ -1,6 +1,7 @@
 package onceline
 
 import (
+	"maps"
 	"net/url"
 	"slices"
 	"strings"
@@ -8,65 +9,32 @@ import (
 	"github.com/onceline/onceline/broker"
 )
 
-// brokerProfile has the settings that a service chooses for one kind of broker. They are stored in
-// the entities that it creates, so a change can make Ensure refuse those entities.
+// maxDeliveries is the delivery limit of a group. It is high, because the table counts the attempts.
+const maxDeliveries = 100
+
+// brokerProfile applies an adapter's traits to the service's URL and entities.
 type brokerProfile struct {
-	scheme string
+	broker.Traits
+	scheme string // for the console and telemetry, which look up their own traits
 	url    string // with the default parameters
-	// limits are at most the vendor's defaults. They apply until the broker has reported its own.
-	limits            broker.Limits
-	orderedPartitions int
-	// deadLetters is set if the broker has a delivery limit or may fail to route a message. Each
-	// group then needs a dead-letter topic.
-	deadLetters bool
-	// These are the delivery limits of a group. They are high, because the table counts attempts.
-	maxDeliveries, orderedMaxDeliveries int
 }
 
 // profileOf returns the profile of a broker URL. Checking the URL is left to the adapter.
 func profileOf(address string) brokerProfile {
+	p := brokerProfile{Traits: broker.TraitsOf(address)}
 	base, query, _ := strings.Cut(address, "?")
+	p.scheme, _, _ = strings.Cut(strings.ToLower(base), ":")
+
 	given, _ := url.ParseQuery(query)
 	parameters := strings.FieldsFunc(query, func(r rune) bool { return r == '&' })
-	// setDefault adds a parameter that the URL lacks. An empty value selects the adapter's default.
-	setDefault := func(name, value string) {
+	for _, name := range slices.Sorted(maps.Keys(p.Parameters)) {
+		// An empty value selects the adapter's default.
 		parameters = slices.DeleteFunc(parameters, func(p string) bool { return p == name+"=" })
 		if !given.Has(name) {
-			parameters = append(parameters, name+"="+value)
+			parameters = append(parameters, name+"="+url.QueryEscape(p.Parameters[name]))
 		}
 	}
-	p := brokerProfile{deadLetters: true, maxDeliveries: 100, orderedMaxDeliveries: 100}
-	p.scheme, _, _ = strings.Cut(strings.ToLower(base), ":")
-	switch strings.TrimSuffix(p.scheme, "+tls") {
-	case "sqs":
-		setDefault("fanout", "sns") // a plain queue has only one group
-		p.limits = broker.Limits{Body: 189 << 10}
-	case "pubsub":
-		p.limits = broker.Limits{Body: 9_800_000, Headers: 12 << 10}
-	case "servicebus":
-		p.limits = broker.Limits{Body: 255 << 10, Headers: 16 << 10}
-	case "rabbitmq", "amqp", "amqps":
-		setDefault("ordered-window", "256") // it allows no delivery limit
-		p.limits, p.orderedMaxDeliveries = broker.Limits{Body: 16 << 20, Headers: 16 << 10}, 0
-		switch given.Get("queue") {
-		case "classic":
-			p.deadLetters = false
-		case "stream":
-			p.deadLetters, p.limits = false, broker.Limits{Body: 1_000_000, Headers: 4 << 10}
-		}
-	case "nats":
-		if retention := given.Get("retention"); retention == "" || retention == "limits" {
-			setDefault("max-age", "168h") // otherwise a stream keeps every message for ever
-		}
-		p.limits, p.orderedPartitions, p.deadLetters = broker.Limits{Body: 1_000_000, Headers: 16 << 10}, 32, false
-	case "kafka":
-		setDefault("partitions", "12") // brokers default to 1, which leaves all other replicas idle
-		p.limits, p.deadLetters, p.maxDeliveries = broker.Limits{Body: 1_000_000}, given.Get("mode") == "share", 0
-	case "mem":
-		p.limits = broker.Limits{Body: 1 << 20}
-	default:
-		p.deadLetters = false
-	}
+
 	p.url = base
 	if len(parameters) > 0 {
 		p.url += "?" + strings.Join(parameters, "&")
@@ -74,21 +42,25 @@ func profileOf(address string) brokerProfile {
 	return p
 }
 
-// entity returns the entity of a group, or of the topic itself if group is empty.
+// entity returns the entity of a group, or of the topic itself if group is empty. The broker stores
+// its settings, so a change can make Ensure refuse the entities that exist.
 func (p *brokerProfile) entity(topic, group string, s topicSettings) broker.Entity {
 	e := broker.Entity{Topic: topic, Group: group, FanOut: true, Ordered: s.ordered}
-	limit := p.maxDeliveries
-	if s.ordered {
-		e.Partitions, limit = p.orderedPartitions, p.orderedMaxDeliveries
+	if group != "" && p.DeadLetters {
+		e.DeadLetter = topic + "." + group + ".dead"
+		e.MaxDeliveries = maxDeliveries
 	}
-	if group != "" && p.deadLetters {
-		e.DeadLetter, e.MaxDeliveries = topic+"."+group+".dead", limit
+	if p.AdjustEntity != nil {
+		p.AdjustEntity(&e)
 	}
 	if s.adjust != nil {
 		s.adjust(&e)
 	}
+
 	if e.Group == "" && e.Subscription == "" { // adjust may have set these for all entities
-		e.Lease, e.MaxDeliveries, e.DeadLetter = 0, 0, ""
+		e.Lease = 0
+		e.MaxDeliveries = 0
+		e.DeadLetter = ""
 	}
 	return e
 }

@@ -17,7 +17,7 @@ func (r *run) startGroup(ctx context.Context, conn broker.Conn, g *group) {
 	if g.entity.DeadLetter != "" {
 		r.start(func() error { return r.consume(ctx, conn, g, g.entity.DeadLetters(), g.engine.CollectDeadLetter, 1) })
 	}
-	if r.link.profile.scheme == "pubsub" { // it reports no backlog, so OncelineBacklogUnknown would always fire
+	if r.link.profile.NoBacklog { // OncelineBacklogUnknown would always fire
 		return
 	}
 	live := g.entity

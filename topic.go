@@ -78,7 +78,7 @@ func NewTopic[T any](s *Service, name string, options ...TopicOption) *Topic[T] 
 			return invalidf("Entities must not change Topic")
 		case t.shared == nil:
 			t.shared = &topic{entity: entity, noResend: t.settings.noResend, outbox: dedup.NewOutbox(s.db, name, dedup.OutboxOptions{}), ensured: make(chan struct{})}
-			t.shared.limits.Store(&s.link.profile.limits)
+			t.shared.limits.Store(&s.link.profile.Limits)
 			s.topics[name] = t.shared
 		case t.shared.entity != entity || t.shared.noResend != t.settings.noResend:
 			return invalidf("it is declared twice, with different options")

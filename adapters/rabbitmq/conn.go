@@ -19,6 +19,7 @@ func init() {
 	open := func(ctx context.Context, u *url.URL) (broker.Conn, error) { return dial(ctx, u, nil) }
 	for _, scheme := range []string{"rabbitmq", "rabbitmq+tls", "amqp", "amqps"} {
 		broker.Register(scheme, open)
+		broker.RegisterTraits(scheme, traits)
 	}
 }
 

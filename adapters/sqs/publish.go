@@ -79,7 +79,13 @@ func (p *publisher) Limits() broker.Limits {
 	return l
 }
 
-func (p *publisher) As(target any) bool { return p.c.asQueue(p.q, target) }
+func (p *publisher) As(target any) bool {
+	if t, ok := target.(*broker.Traits); ok && p.toTopic() {
+		*t = broker.Traits{Name: snsName}
+		return true
+	}
+	return p.c.asQueue(p.q, target)
+}
 
 // Close cancels the requests in flight. Package driver has already waited for the calls.
 func (p *publisher) Close(context.Context) error {

@@ -21,14 +21,14 @@ const (
 	NATS                  // ce-id, with percent-encoded values
 )
 
-// BindingFor returns the binding for a broker's name or URL.
+// BindingFor returns the binding for a broker's name or URL; see [broker.Traits].
 func BindingFor(nameOrURL string) Binding {
-	switch name, _, _ := strings.Cut(nameOrURL, ":"); strings.TrimSuffix(strings.ToLower(name), "+tls") {
+	switch broker.TraitsOf(nameOrURL).CloudEvents {
 	case "kafka":
 		return Kafka
 	case "nats":
 		return NATS
-	case "servicebus", "rabbitmq", "amqp", "amqps":
+	case "amqp":
 		return AMQP
 	}
 	return PubSub

@@ -10,13 +10,19 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/receiveloop"
 )
 
 // Publisher instruments p, which publishes to topic. The result behaves like p. If you
 // wrap the result with [broker.Retry] or [broker.NewBatcher], each attempt or batch has
 // its own span.
 func (t *Telemetry) Publisher(p broker.Publisher, topic string) broker.Publisher {
-	return &publisher{p, t.operation("send", topic, semconv.MessagingOperationTypeSend, semconv.MessagingDestinationName(topic))}
+	system := t.system
+	var own broker.Traits
+	if receiveloop.Provides(p, &own) && own.Name != "" {
+		system = semconv.MessagingSystemKey.String(own.Name)
+	}
+	return &publisher{p, t.operation(system, "send", topic, semconv.MessagingOperationTypeSend, semconv.MessagingDestinationName(topic))}
 }
 
 type publisher struct {

@@ -22,16 +22,6 @@ import (
 
 const scope = "github.com/onceline/onceline/broker/otel"
 
-// systems maps a broker's name to its messaging.system value, if the semantic conventions
-// define one.
-var systems = map[string]string{
-	"sqs":        semconv.MessagingSystemAWSSQS.Value.AsString(),
-	"pubsub":     semconv.MessagingSystemGCPPubSub.Value.AsString(),
-	"servicebus": semconv.MessagingSystemServiceBus.Value.AsString(),
-	"rabbitmq":   semconv.MessagingSystemRabbitMQ.Value.AsString(),
-	"kafka":      semconv.MessagingSystemKafka.Value.AsString(),
-}
-
 // Option configures [New].
 type Option func(*options)
 
@@ -94,10 +84,9 @@ type Telemetry struct {
 	settled  metric.Int64Counter
 }
 
-// New returns a Telemetry for a broker. system is the broker's URL scheme, such as
-// "kafka" or "sqs". It becomes the messaging.system attribute, translated if the semantic
-// conventions use another name (aws_sqs, gcp_pubsub). New returns an error if the meter
-// can't create an instrument.
+// New returns a Telemetry for a broker. system is the broker's URL scheme, such as "kafka" or
+// "sqs". The messaging.system attribute is the name in the scheme's [broker.Traits], such as
+// aws_sqs, or else system itself. New returns an error if the meter can't create an instrument.
 func New(system string, opts ...Option) (*Telemetry, error) {
 	o := options{labels: &labels{topics: map[string]string{}}, tracers: otelapi.GetTracerProvider(), meters: otelapi.GetMeterProvider(), propagator: otelapi.GetTextMapPropagator()}
 	if len(o.propagator.Fields()) == 0 {
@@ -106,9 +95,7 @@ func New(system string, opts ...Option) (*Telemetry, error) {
 	for _, opt := range opts {
 		opt(&o)
 	}
-	if name, known := systems[system]; known {
-		system = name
-	}
+	system = cmp.Or(broker.TraitsOf(system).Name, system)
 	t := &Telemetry{system: semconv.MessagingSystemKey.String(system), labels: o.labels, propagator: o.propagator,
 		tracer: o.tracers.Tracer(scope, trace.WithSchemaURL(semconv.SchemaURL))}
 	m := o.meters.Meter(scope, metric.WithSchemaURL(semconv.SchemaURL))
@@ -137,8 +124,8 @@ type operation struct {
 	list  []attribute.KeyValue // attrs as a slice, for spans
 }
 
-func (t *Telemetry) operation(name, entity string, attrs ...attribute.KeyValue) operation {
-	list := slices.Concat([]attribute.KeyValue{t.system, semconv.MessagingOperationName(name)}, attrs, t.server)
+func (t *Telemetry) operation(system attribute.KeyValue, name, entity string, attrs ...attribute.KeyValue) operation {
+	list := slices.Concat([]attribute.KeyValue{system, semconv.MessagingOperationName(name)}, attrs, t.server)
 	return operation{t, name + " " + entity, attribute.NewSet(list...), list}
 }
 
@@ -181,13 +168,13 @@ func (t *Telemetry) entitySource(e broker.Entity) source {
 // producer. The group or subscription is a separate attribute.
 func (t *Telemetry) consumerOperation(name string, s source, kind attribute.KeyValue) operation {
 	if s.group == "" {
-		return t.operation(name, s.name, kind, semconv.MessagingDestinationName(s.topic))
+		return t.operation(t.system, name, s.name, kind, semconv.MessagingDestinationName(s.topic))
 	}
 	key := semconv.MessagingDestinationSubscriptionNameKey
 	if t.system == semconv.MessagingSystemKafka {
 		key = semconv.MessagingConsumerGroupNameKey
 	}
-	return t.operation(name, s.name, kind, semconv.MessagingDestinationName(s.topic), key.String(s.group))
+	return t.operation(t.system, name, s.name, kind, semconv.MessagingDestinationName(s.topic), key.String(s.group))
 }
 
 // groupKey is the attribute that names the consumer group. The semantic conventions use

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -46,7 +45,7 @@ broker is unreachable, or the group does not exist.`,
 			case f.Every <= 0:
 				return errors.New("stats: --every must be above zero")
 			}
-			f.Caveat = waitingCaveat(url)
+			f.Caveat = broker.TraitsOf(url).BacklogCaveat
 			return withBroker(cmd, url, f.Run)
 		},
 	}
@@ -57,17 +56,6 @@ broker is unreachable, or the group does not exist.`,
 	flags.BoolVar(&f.Watch, "watch", false, "keep printing until interrupted")
 	flags.DurationVar(&f.Every, "every", 2*time.Second, "with --watch: the interval")
 	return cmd
-}
-
-// waitingCaveat explains the figure "waiting" of a broker that doesn't count messages in flight.
-func waitingCaveat(url string) string {
-	switch {
-	case strings.HasPrefix(url, "kafka"), strings.Contains(url, "queue=stream"):
-		return `"waiting" can include handled messages after the oldest unsettled one, so one stuck message can look like a backlog`
-	case strings.HasPrefix(url, "rabbitmq"), strings.HasPrefix(url, "amqp"):
-		return `"waiting" omits the messages that consumers have prefetched, so 0 doesn't mean that the group is empty`
-	}
-	return ""
 }
 
 // groupFlags adds the flags that name a broker and one of its groups.

@@ -58,7 +58,7 @@ type Options struct {
 type Broker struct {
 	Name    string // unique in the console
 	Address string // for display, without credentials
-	Scheme  string // the scheme of its URL, which selects the warnings about side effects
+	Scheme  string // the scheme of its URL, which selects its broker.Traits
 	// Open connects to the broker. The console calls it on first use, and again after an error.
 	Open func(ctx context.Context) (broker.Conn, error)
 	// Groups and DeadLetters are shown in addition to the entities that the broker lists.

@@ -54,7 +54,7 @@ func (c *Console) showDeadLetters(r *request) error {
 		c.render(r, http.StatusOK, "dead-letter-topics", deadLettersTitle, all)
 		return nil
 	}
-	p := deadLettersPage{From: r.Form.Get("from"), ScanWarning: r.source.sideEffects().Scan}
+	p := deadLettersPage{From: r.Form.Get("from"), ScanWarning: r.source.traits.ScanWarning}
 	from, err := r.deadLetterEntity(ctx)
 	if err != nil {
 		return err
@@ -90,7 +90,7 @@ func (c *Console) startScan(r *request) error {
 		return statusErrorf(http.StatusBadRequest, "The limit must be a number of messages, or 0 for all. The search text can have %d bytes.", maxReason)
 	}
 	note := ""
-	if warning := r.source.sideEffects().Scan; warning != "" {
+	if warning := r.source.traits.ScanWarning; warning != "" {
 		if !c.o.AllowChanges && !r.Form.Has("consent") {
 			return statusErrorf(http.StatusForbidden, "This console is read-only, so this scan needs your consent. %s", warning)
 		}

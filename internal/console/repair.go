@@ -38,7 +38,7 @@ func (p *repair) NeedsTopic() bool {
 }
 
 // Warning returns the effect of the change on the messages that stay, if there is one.
-func (p *repair) Warning() string { return p.source.sideEffects().Removal }
+func (p *repair) Warning() string { return p.source.traits.RemovalWarning }
 
 // ShownDestination returns the topic to which m is redriven, sanitized and shortened for
 // display. It returns "" for a delete.

@@ -84,6 +84,7 @@ type source struct {
 	Broker
 	jobList
 	console *Console
+	traits  broker.Traits
 	conn    cache[broker.Conn]
 	listed  cache[[]broker.Entity]
 
@@ -96,11 +97,12 @@ type source struct {
 }
 
 func newSource(c *Console, b Broker) *source {
-	s := &source{Broker: b, console: c, interval: refreshEvery, slots: make(chan struct{}, 8), gauges: map[string]*gauge{}}
-	if strings.EqualFold(b.Scheme, "servicebus") && c.o.Faults == nil {
-		// A count costs up to 32 credits, and all clients of a Standard namespace share 1,000 a
-		// second (SB-F-600). At the usual rate, an open page could throttle them.
-		s.interval, s.slots, s.pause = time.Minute, make(chan struct{}, 1), 200*time.Millisecond
+	s := &source{Broker: b, console: c, traits: broker.TraitsOf(b.Scheme), interval: refreshEvery, slots: make(chan struct{}, 8), gauges: map[string]*gauge{}}
+	if s.traits.BacklogPause > 0 && c.o.Faults == nil {
+		// At the usual rate, an open page could throttle the broker's other clients.
+		s.interval = time.Minute
+		s.slots = make(chan struct{}, 1)
+		s.pause = s.traits.BacklogPause
 	}
 	return s
 }

@@ -1,12 +1,10 @@
 package bridgerun
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/onceline/onceline/broker"
@@ -59,8 +57,8 @@ func (m *mover) checkSource(ctx context.Context) error {
 		}
 		found, unconfirmed = found || left.Found(), unconfirmed || left.Unconfirmed()
 	}
-	if !found && m.f.needsSettledCounts() && m.f.Wait < sqsCountLag {
-		cli.Warn(m.log, "SQS counts can omit the messages of the last %v, which is longer than --wait", sqsCountLag)
+	if lag := m.f.countLag(); !found && m.f.Wait < lag {
+		cli.Warn(m.log, "the source's counts can omit the messages of the last %v, which is longer than --wait", lag)
 	}
 	switch {
 	case found:
@@ -99,13 +97,12 @@ func (m *mover) requiredLeftovers(ctx context.Context, strict bool) (required []
 		}
 	}
 
-	// Service Bus keeps a group's dead letters in a sub-queue, unless the group forwards them.
+	subQueueOf := broker.TraitsOf(m.f.From).DeadLetterQueue
 	checkSubQueue := func(e broker.Entity) {
-		if !strings.HasPrefix(m.f.From, "servicebus://") {
+		if subQueueOf == nil {
 			return
 		}
-		name := cmp.Or(e.Subscription, e.Topic+"/Subscriptions/"+e.Group) + "/$deadletterqueue"
-		if left := inspect.LeftInGroup(ctx, m.fromConn, broker.Entity{Subscription: name}); strict && left.Found() {
+		if left := inspect.LeftInGroup(ctx, m.fromConn, broker.Entity{Subscription: subQueueOf(e)}); strict && left.Found() {
 			required = append(required, left)
 		} else {
 			optional(left)
@@ -149,10 +146,10 @@ func (m *mover) requiredLeftovers(ctx context.Context, strict bool) (required []
 	return required
 }
 
-// sqsCountLag is how long after the last send an SQS queue's counts can be wrong (SQS-F-720).
-const sqsCountLag = time.Minute
-
-// needsSettledCounts reports whether the exit code depends on counts that lag by sqsCountLag.
-func (f *Options) needsSettledCounts() bool {
-	return len(f.RequireEmpty) > 0 && strings.HasPrefix(f.From, "sqs://")
+// countLag returns the lag of the source's counts if the exit code depends on them, and otherwise 0.
+func (f *Options) countLag() time.Duration {
+	if len(f.RequireEmpty) == 0 {
+		return 0
+	}
+	return broker.TraitsOf(f.From).BacklogLag
 }

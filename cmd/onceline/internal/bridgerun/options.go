@@ -95,10 +95,7 @@ func (f *Options) validate() error {
 // fillDefaults sets the defaults that depend on other flags.
 func (f *Options) fillDefaults() {
 	if f.Wait == 0 {
-		f.Wait = IdleTime(f.From)
-		if f.needsSettledCounts() {
-			f.Wait = sqsCountLag
-		}
+		f.Wait = max(IdleTime(f.From), f.countLag())
 	}
 	if f.Drain && f.Patience == 0 {
 		f.Patience = max(2*time.Minute, 2*f.Wait)
@@ -129,13 +126,9 @@ func (f *Options) fillDefaults() {
 	}
 }
 
-// IdleTime is how long a source must be silent to count as empty. A Kafka group delivers
-// nothing until the session of a killed member has expired.
+// IdleTime is how long a source must be silent to count as empty.
 func IdleTime(url string) time.Duration {
-	if strings.HasPrefix(url, "kafka://") {
-		return 50 * time.Second
-	}
-	return 5 * time.Second
+	return max(5*time.Second, broker.TraitsOf(url).TakeoverTime)
 }
 
 // bridgePathEntry returns a topic's name in the bridge-path header: the broker's URL without credentials

@@ -1,0 +1,35 @@
+package sqs
+
+import (
+	"cmp"
+	"net/url"
+	"os"
+	"time"
+
+	"github.com/onceline/onceline/adapters/internal/urlparse"
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/urltext"
+)
+
+func init() { broker.RegisterTraits("sqs", traits) }
+
+// snsName is OpenTelemetry's messaging.system for a send to SNS.
+const snsName = "aws.sns"
+
+func traits(u *url.URL) broker.Traits {
+	given := u.Query()
+	region := cmp.Or(given.Get("region"), os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
+	if u.Host != "" {
+		region = cmp.Or(region, endpointRegion)
+	}
+
+	return broker.Traits{
+		Name:        "aws_sqs",
+		Identity:    urlparse.Identity(u, "sqs://"+urltext.SortedHosts(u.Host, 443), map[string]string{"region": region, "account": given.Get("account")}),
+		Limits:      broker.Limits{Body: 189 << 10},
+		Parameters:  map[string]string{"fanout": "sns"}, // a plain queue has only one group
+		DeadLetters: true,
+		Billed:      true,
+		BacklogLag:  time.Minute, // SQS-F-720
+	}
+}
