@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -149,6 +150,32 @@ func TestReplicasOnDifferentGaleraNodes(t *testing.T) {
 		idle.Load().send("orders", ofKey("k-1"))
 		y.awaitRows(2, "effects")
 		equal(t, "effects", y.applied(""), "k-0", "k-1")
+	})
+
+	t.Run("a role that may not delete lock rows gets a warning, and can still store events", func(t *testing.T) {
+		y := onEachNode(t, addresses)[0]
+		check(t, y.open().Close())
+		y.exec("CREATE USER limited@'127.0.0.1'")
+		y.exec("GRANT SELECT, INSERT, UPDATE ON * TO limited@'127.0.0.1'")
+		tables, err := y.db.Query("SHOW TABLES")
+		check(t, err)
+		for tables.Next() {
+			var table string
+			check(t, tables.Scan(&table))
+			if table != "onceline_failed_lock" {
+				y.exec("GRANT DELETE ON " + table + " TO limited@'127.0.0.1'")
+			}
+		}
+		check(t, tables.Err())
+
+		y.config.Database = strings.Replace(y.config.Database, "root@", "limited@", 1)
+		y.config.Store.NoMigrate = true
+		r := y.startOnNode(func(ctx context.Context, e event) error { return failOnce(ctx, nil, e) })
+		if !y.reported("grant DELETE on onceline_failed_lock") {
+			t.Error("there is no warning")
+		}
+		y.publish(r, "k-0", "k-1")
+		y.awaitRows(2, "effects")
 	})
 
 	t.Run("events take effect once and in order if each node has a relay", func(t *testing.T) {
