@@ -48,7 +48,8 @@ func list(t *testing.T, args ...string) []listed {
 // below it, and "external" is any other module. The compiler keeps an adapter out of
 // another adapter's internal packages.
 var rules = []struct{ packages, imports string }{
-	{".", "broker/... dedup dedup/otel internal/console internal/engine internal/failed internal/sleep internal/kept internal/roster internal/sqlstore internal/urltext internal/warning external"},
+	{".", "broker/... dedup dedup/otel internal/console internal/engine internal/failed internal/sleep internal/kept internal/pgxhook internal/roster internal/sqlstore internal/urltext internal/warning external"},
+	{"oncelinepgx", ". broker dedup/postgres internal/pgxhook internal/sqlstore external"},
 	{"broker/boundary", ""},
 	{"broker", "internal/handover internal/receiveloop internal/urltext"},
 	{"broker/otel", "broker internal/receiveloop external"},
@@ -78,7 +79,7 @@ var rules = []struct{ packages, imports string }{
 	{"localstack/...", "localstack/internal/... localstack/fault localstack/clock localstack/entity localstack/memnet localstack/rabbitmq/amqp localstack/servicebus/amqp internal/chaoshook internal/filters/... external"},
 
 	{"internal/testing/servertest", "localstack/..."},
-	{"dedup/mysql dedup/postgres dedup/sqlite dedup/redis dedup/otel", "broker dedup dedup/internal/... internal/claimfirst internal/sqlstore internal/dburl/... internal/urltext external"},
+	{"dedup/mysql dedup/postgres dedup/sqlite dedup/redis dedup/otel", "broker dedup dedup/internal/... internal/claimfirst internal/pgxhook internal/sqlstore internal/dburl/... internal/urltext external"},
 	{"dedup/audit", "internal/input"},
 	{"dedup/internal/storetest", "broker dedup dedup/internal/relayhub internal/origin internal/process"},
 	{"dedup/...", "broker dedup internal/claimfirst dedup/internal/interrupt dedup/internal/relayhub internal/idshape internal/origin internal/receiveloop internal/sleep internal/dburl"},
@@ -92,6 +93,7 @@ var rules = []struct{ packages, imports string }{
 	{"internal/input", "external"},
 	{"internal/origin", "broker internal/idshape"},
 	{"internal/sqlstore", "broker dedup"},
+	{"internal/pgxhook", "internal/sqlstore"},
 	{"internal/engine", "broker broker/driver dedup internal/failed internal/origin internal/receiveloop internal/sleep internal/warning"},
 	{"internal/failed internal/kept internal/roster", "broker dedup internal/sleep internal/sqlstore internal/sqltable internal/warning"},
 	{"internal/sqltable", "dedup internal/sleep internal/sqlstore"},

@@ -16,12 +16,24 @@ import (
 	"github.com/onceline/onceline/internal/sqlstore"
 )
 
-// extend returns the part of s that only package onceline uses.
-func extend(ctx context.Context, s *SQL) (sqlstore.Extension, error) {
+// extensible is a *SQL, or a type that embeds one.
+type extensible interface {
+	dedup.SQLStore
+	base() *SQL
+}
+
+func (s *SQL) base() *SQL { return s }
+
+// extend returns the part of a store that only package onceline uses.
+func extend(ctx context.Context, store extensible) (sqlstore.Extension, error) {
+	s := store.base()
 	if err := s.ensureSchema(ctx); err != nil {
 		return sqlstore.Extension{}, err
 	}
-	x := sqlstore.Extension{Prefix: s.texts().schema + ".", Session: s.sessionOf, Pipelined: s.isPipelined, ClaimIf: s.claimIf, Discard: s.discard}
+	x := sqlstore.Extension{Prefix: s.texts().schema + ".", Session: s.sessionOf, Pipelined: s.isPipelined, ClaimIf: s.claimIf, Discard: s.discard, Revoke: s.revoke}
+	if usesPgx(s.db) {
+		x.Lend = s.lend
+	}
 	if s.connector != nil {
 		x.StartPipelining = func() {
 			var setUp []sqlstore.Statement

@@ -21,7 +21,7 @@ import (
 func init() {
 	dedup.Register("postgres", open)
 	dedup.Register("postgresql", open)
-	sqlstore.Register(sqlstore.Postgres, openPool, extend)
+	sqlstore.Register(sqlstore.Postgres, openGivenPool, extend)
 }
 
 // connectTimeout applies to a URL without connect_timeout.
@@ -51,8 +51,7 @@ func open(ctx context.Context, url string, o dedup.OpenOptions) (*dedup.DB, erro
 	if err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
-	s.connector = connector
-	s.engine.Connect = connector.checkOut
+	s.useConnector(connector)
 
 	connect := func(ctx context.Context) (*pgx.Conn, error) { return pgx.ConnectConfig(ctx, config.Copy()) }
 	listener := func(topic string) func(context.Context, func(), func(error)) {
@@ -79,6 +78,21 @@ func schemaInUse(ctx context.Context, db *sql.DB, o dedup.OpenOptions, trailing 
 	sqltx.WarnTo(o.WarningHook)(fmt.Errorf("dedup/postgres: using the schema %q, whose name includes the white space at the end of the URL; "+
 		"the same URL without it names another schema, %q. To keep this one, percent-encode the white space", untrimmed, o.Schema))
 	return untrimmed, nil
+}
+
+// useConnector makes the store's transactions take their connections through c.
+func (s *SQL) useConnector(c *connector) {
+	s.connector = c
+	s.engine.Connect = c.checkOut
+}
+
+// openGivenPool is openPool for a *sql.DB that the service was given.
+func openGivenPool(ctx context.Context, db *sql.DB, o dedup.OpenOptions) (extensible, error) {
+	s, err := openPool(ctx, db, o)
+	if err != nil {
+		return nil, err
+	}
+	return ownSharedDB(s), nil
 }
 
 // openPool returns the store in db, and migrates it unless o.NoMigrate is set.

@@ -25,6 +25,9 @@ type connector struct {
 	driver.Connector // opens a connection directly
 	config           *pgxpool.Config
 	db               *sql.DB
+	// shared is true if the lower pool is the application's. The *sql.DB then keeps no connection,
+	// and the connector never replaces or closes the pool.
+	shared bool
 
 	mu    sync.Mutex
 	setUp []sqlstore.Statement // nil without pipelining
@@ -54,9 +57,10 @@ func (c *connector) startPipelining(setUp []sqlstore.Statement) {
 	c.setUp = setUp
 	c.mu.Unlock()
 
-	// Close the connections that were opened directly.
-	c.db.SetMaxIdleConns(0)
-	c.db.SetMaxIdleConns(c.db.Stats().MaxOpenConnections)
+	if !c.shared { // close the connections that were opened directly
+		c.db.SetMaxIdleConns(0)
+		c.db.SetMaxIdleConns(c.db.Stats().MaxOpenConnections)
+	}
 }
 
 // currentPool returns nil without pipelining. If the application has changed the limit of the
@@ -65,7 +69,10 @@ func (c *connector) currentPool() (*lowerPool, error) {
 	limit := cmp.Or(c.db.Stats().MaxOpenConnections, math.MaxInt16)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.setUp == nil || c.pool != nil && c.pool.limit == limit {
+	switch {
+	case c.setUp == nil:
+		return nil, nil
+	case c.shared, c.pool != nil && c.pool.limit == limit:
 		return c.pool, nil
 	}
 
@@ -196,7 +203,7 @@ func (c *connector) Close() error {
 	c.mu.Unlock()
 
 	switch {
-	case pool == nil:
+	case pool == nil, c.shared:
 	case c.db.Stats().InUse > 0:
 		go pool.Close()
 	default:

@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/hex"
@@ -25,10 +26,9 @@ type SQL struct {
 	engine sqltx.Engine
 	// deferred is the set of transactions (*sql.Tx) whose timeouts are not set yet.
 	// The first Claim in such a transaction sets them, which can save a round trip.
-	deferred sync.Map
-	// pipelined is the set of open transactions (*sql.Tx) that have a [pipelinedConn].
-	pipelined sync.Map
-	connector *connector // nil unless the store has opened db
+	deferred  sync.Map
+	open      sync.Map   // maps each open *sql.Tx of the store to its *openTx
+	connector *connector // nil unless the store owns db
 }
 
 var _ dedup.PositionDriver[*sql.Tx] = (*SQL)(nil)
@@ -76,16 +76,16 @@ func (s *SQL) Transact(ctx context.Context, f func(tx *sql.Tx) error) error {
 
 // configureTx sets the timeouts of a new transaction, or arranges for that, and then calls f.
 func (s *SQL) configureTx(ctx context.Context, conn *sql.Conn, tx *sql.Tx, f func(*sql.Tx) error) error {
-	pipelined := false
+	t := &openTx{conn: conn}
 	_ = conn.Raw(func(raw any) error {
-		_, pipelined = raw.(*pipelinedConn)
+		_, t.pipelined = raw.(*pipelinedConn)
 		return nil
 	})
+	s.open.Store(tx, t)
+	defer s.open.Delete(tx)
 
 	switch {
-	case pipelined: // the connection sends the timeouts with BEGIN
-		s.pipelined.Store(tx, nil)
-		defer s.pipelined.Delete(tx)
+	case t.pipelined: // the connection sends the timeouts with BEGIN
 	case s.settings == "":
 	case claimfirst.Promised(ctx):
 		s.deferred.Store(tx, nil)
@@ -95,7 +95,9 @@ func (s *SQL) configureTx(ctx context.Context, conn *sql.Conn, tx *sql.Tx, f fun
 			return fmt.Errorf("%w: begin: %w", dedup.ErrLost, err)
 		}
 	}
-	return f(tx)
+
+	err := f(tx)
+	return cmp.Or(err, t.revoke())
 }
 
 // takeSettings returns the SQL that sets the timeouts of tx, if the caller must run it.
@@ -107,8 +109,8 @@ func (s *SQL) takeSettings(tx *sql.Tx) string {
 }
 
 func (s *SQL) isPipelined(tx *sql.Tx) bool {
-	_, ok := s.pipelined.Load(tx)
-	return ok
+	t := s.openTxOf(tx)
+	return t != nil && t.pipelined
 }
 
 func (s *SQL) querierOf(tx *sql.Tx) querier {
@@ -168,7 +170,7 @@ func (q sqlQuerier) exec(ctx context.Context, query string, args ...any) (int64,
 }
 
 func (q sqlQuerier) queue(ctx context.Context, query string, args ...any) error {
-	_, err := q.exec(ctx, query, args...)
+	_, err := q.tx.ExecContext(ctx, query, args...)
 	return err
 }
 

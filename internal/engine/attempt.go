@@ -26,7 +26,7 @@ func (g *Group) attempt(wait context.Context, w *worker, row *failed.Row) (outco
 	defer leave()
 
 	began := time.Now()
-	c := &call{gate: g.Gate, Handler: g.handlerOf(&row.Message), row: row}
+	c := &call{e: g.e, gate: g.Gate, Handler: g.handlerOf(&row.Message), row: row}
 	if c.External {
 		outcome = dedup.Applied
 		if err = c.run(wait, nil); err != nil {
@@ -137,7 +137,7 @@ var errIsNew = errors.New("the event has not been handled")
 // TestAttempt makes an attempt for a group that need not have been added, and stores no failure. It
 // returns nil if the event has taken effect, now or before.
 func (e *Engine) TestAttempt(ctx context.Context, consumer string, h *Handler, m broker.Message, failures int) error {
-	c := &call{gate: openGate{}, Handler: h, row: &failed.Row{Message: m, Attempts: failures}}
+	c := &call{e: e, gate: openGate{}, Handler: h, row: &failed.Row{Message: m, Attempts: failures}}
 	inbox := dedup.New(testDriver{e.DB, e}, consumer, dedup.Options{Attempts: transactionTries})
 	once := func(effect func(context.Context, *sql.Tx) error) error {
 		_, err := inbox.Once(ctx, dedup.KeyOf(&m), effect)

@@ -14,6 +14,7 @@ import (
 
 // call is the state of the handler in one attempt. The handler runs again if its transaction does.
 type call struct {
+	e    *Engine
 	gate Gate
 	*Handler
 	row  *failed.Row
@@ -45,7 +46,7 @@ func (c *call) run(ctx context.Context, tx *sql.Tx) error {
 	defer cancel()
 	deadline, _ := ctx.Deadline()
 
-	err := callOrAbandon(ctx, tx, func() error {
+	err := c.e.callOrAbandon(ctx, tx, func() error {
 		defer leave()
 		return c.Apply(ctx, tx, c.row.Message, c.row.Attempts+1)
 	})
@@ -71,7 +72,7 @@ var (
 
 // callOrAbandon calls f, and stops waiting for it soon after the deadline of ctx. Otherwise a
 // handler that hangs would keep its key, its worker and its connection for ever.
-func callOrAbandon(ctx context.Context, tx *sql.Tx, f func() error) error {
+func (e *Engine) callOrAbandon(ctx context.Context, tx *sql.Tx, f func() error) error {
 	result := make(chan error, 1)
 	go func() {
 		err := errGoexit
@@ -91,6 +92,7 @@ func callOrAbandon(ctx context.Context, tx *sql.Tx, f func() error) error {
 	case <-time.After(max(time.Until(deadline), 0) + leaseMargin/2):
 	}
 	if tx != nil {
+		e.Table.Store().Revoke(tx)
 		_ = tx.Rollback() // even if it fails, f can no longer write to a transaction that others share
 	}
 	return errHangs

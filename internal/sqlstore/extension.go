@@ -24,8 +24,26 @@ type Extension struct {
 	// nil for SQLite.
 	Discard func(conn *sql.Conn)
 	// StartPipelining makes the store's transactions pipelined from now on. It is nil
-	// unless the store has opened a PostgreSQL pool itself.
+	// unless the store has opened a PostgreSQL pool itself, or package oncelinepgx has.
 	StartPipelining func()
+	// Lend lends the *pgx.Conn of one of the store's transactions. The transaction can't commit until
+	// the loan has ended. It is nil unless the pool's driver is pgx.
+	Lend func(ctx context.Context, tx *sql.Tx) (Loan, error)
+	// Revoke closes the connection of tx if it is lent, and prevents further loans. Call it before
+	// you roll back a transaction that a handler may still use.
+	Revoke func(tx *sql.Tx)
+}
+
+// Loan is the right to use the driver's connection of a transaction. It is safe for concurrent use.
+type Loan interface {
+	// Conn returns the *pgx.Conn. Before each use of it, call Run of the transaction's [Session]
+	// without statements, which sends the queued ones.
+	Conn() any
+	// Use calls f. If the loan has ended or been revoked, it returns pgx.ErrTxClosed instead.
+	Use(f func() error) error
+	// End calls last as the final use, unless the loan has been revoked. If a call of Use is still
+	// running, it closes the connection instead, and returns an error. It must be called once.
+	End(last func() error) error
 }
 
 // Condition is a SQL expression that is part of a marker's INSERT.
@@ -71,6 +89,7 @@ func PlainExtension() Extension {
 	return Extension{
 		Session:   func(tx *sql.Tx) Session { return Plain{tx} },
 		Pipelined: func(*sql.Tx) bool { return false },
+		Revoke:    func(*sql.Tx) {},
 	}
 }
 

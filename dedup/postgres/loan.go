@@ -1,0 +1,163 @@
+package postgres
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/sqlstore"
+)
+
+// revokeWait limits the wait for a borrower whose socket has been closed. A borrower that was using
+// the connection needs far less to get its error. Any other borrower is not inside pgx.
+const revokeWait = 500 * time.Millisecond
+
+var errStillBorrowed = errors.New("dedup/postgres: the handler's pgx.Tx was still in use when the handler's transaction ended, so its connection was closed; wait for goroutines that use it")
+
+// openTx is the state of one of the store's transactions.
+type openTx struct {
+	conn      *sql.Conn
+	pipelined bool
+
+	mu      sync.Mutex
+	loan    *loan // nil unless the connection is lent
+	revoked bool  // the connection can't be lent again
+}
+
+// loan implements [sqlstore.Loan].
+type loan struct {
+	tx     *openTx
+	conn   *pgx.Conn
+	socket net.Conn      // unlike conn, it is safe for concurrent use
+	ended  chan struct{} // End closes it
+
+	// tx.mu guards these fields.
+	uses   int  // the running calls of Use
+	ending bool // End has been called
+}
+
+// openTxOf returns nil unless tx is an open transaction of the store.
+func (s *SQL) openTxOf(tx *sql.Tx) *openTx {
+	value, _ := s.open.Load(tx)
+	t, _ := value.(*openTx)
+	return t
+}
+
+// lend implements [sqlstore.Extension].Lend.
+func (s *SQL) lend(ctx context.Context, tx *sql.Tx) (sqlstore.Loan, error) {
+	t := s.openTxOf(tx)
+	if t == nil {
+		return nil, sql.ErrTxDone
+	}
+	// A pipelined transaction can change its connection until it has begun.
+	if err := s.sessionOf(tx).Run(ctx); err != nil {
+		return nil, err
+	}
+
+	l := &loan{tx: t, ended: make(chan struct{})}
+	err := t.conn.Raw(func(raw any) error {
+		c, ok := raw.(interface{ Conn() *pgx.Conn })
+		if !ok {
+			return broker.Errorf(broker.ErrInvalid, nil, "dedup/postgres: a pgx.Tx needs a connection of pgx, but the pool's is a %T", raw)
+		}
+		l.conn = c.Conn()
+		l.socket = l.conn.PgConn().Conn()
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch {
+	case t.revoked:
+		return nil, sql.ErrTxDone
+	case t.loan != nil:
+		return nil, errors.New("dedup/postgres: another handler still uses the transaction's connection")
+	}
+	t.loan = l
+	return l, nil
+}
+
+// revoke implements [sqlstore.Extension].Revoke.
+func (s *SQL) revoke(tx *sql.Tx) {
+	if t := s.openTxOf(tx); t != nil {
+		_ = t.revoke() // the caller rolls back in any case
+	}
+}
+
+// revoke prevents further loans. If the connection is lent, it closes the socket and returns an
+// error. The borrower may have the *pgx.Conn itself, so nothing else would stop its writes.
+func (t *openTx) revoke() error {
+	t.mu.Lock()
+	l := t.loan
+	t.loan = nil
+	t.revoked = true
+	t.mu.Unlock()
+	if l == nil {
+		return nil
+	}
+
+	// The rollback will use the *pgx.Conn, which is not safe for concurrent use. So wait until a
+	// call that is blocked on the socket has returned.
+	_ = l.socket.Close()
+	select {
+	case <-l.ended:
+	case <-time.After(revokeWait):
+	}
+
+	t.mu.Lock() // orders the rollback after the calls of Use that have returned
+	defer t.mu.Unlock()
+	return errStillBorrowed
+}
+
+func (l *loan) Conn() any { return l.conn }
+
+func (l *loan) Use(f func() error) error {
+	t := l.tx
+	t.mu.Lock()
+	if t.loan != l || l.ending {
+		t.mu.Unlock()
+		return pgx.ErrTxClosed
+	}
+	l.uses++
+	t.mu.Unlock()
+
+	defer func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		l.uses--
+	}()
+	return f()
+}
+
+func (l *loan) End(last func() error) error {
+	defer close(l.ended)
+	t := l.tx
+
+	t.mu.Lock()
+	l.ending = true
+	revoked := t.loan != l
+	inUse := l.uses > 0
+	t.mu.Unlock()
+	switch {
+	case revoked:
+		return pgx.ErrTxClosed
+	case inUse:
+		return t.revoke()
+	}
+
+	defer func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.loan = nil
+	}()
+	return last()
+}

@@ -1,0 +1,57 @@
+package oncelinepgx
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/onceline/onceline"
+	"github.com/onceline/onceline/internal/pgxhook"
+	"github.com/onceline/onceline/internal/sqlstore"
+)
+
+// Handle is like [onceline.Topic.Handle], but f gets the transaction as a [pgx.Tx]. The topic's
+// service must be from [Open], or have a PostgreSQL URL or a *sql.DB of pgx's own driver. Otherwise
+// [onceline.Service.Run] returns [broker.ErrInvalid].
+//
+// The result of f ends the transaction, so Commit and Rollback of tx only return an error. Begin
+// creates a savepoint, whose Commit and Rollback work as usual. Results that f leaves open are
+// closed for it.
+//
+// After f has returned, tx returns [pgx.ErrTxClosed], and you must not use the result of tx.Conn.
+// If f is abandoned after its timeout, its connection is closed.
+func Handle[T any](topic *onceline.Topic[T], group string, f func(context.Context, pgx.Tx, onceline.Event[T]) error, options ...onceline.HandlerOption) {
+	store := pgxhook.StoreOf(topic)
+	switch {
+	case store.Dialect != sqlstore.Postgres:
+		pgxhook.RefuseGroup(topic, group, invalidf("oncelinepgx.Handle needs PostgreSQL, but the service's database is %s", store.Dialect))
+	case store.Lend == nil:
+		pgxhook.RefuseGroup(topic, group, invalidf("oncelinepgx.Handle needs the connections of pgx, but Config.DB has another driver or a wrapper; "+
+			"open the service with oncelinepgx.Open or Config.Database"))
+	case f == nil:
+		topic.Handle(group, nil, options...) // Run returns the error
+	default:
+		topic.Handle(group, func(ctx context.Context, tx *sql.Tx, e onceline.Event[T]) error {
+			return withPgxTx(ctx, store, tx, func(tx pgx.Tx) error { return f(ctx, tx, e) })
+		}, options...)
+	}
+}
+
+// withPgxTx calls f with a [pgx.Tx] whose statements run in tx.
+func withPgxTx(ctx context.Context, store sqlstore.Extension, tx *sql.Tx, f func(pgx.Tx) error) (err error) {
+	loan, err := store.Lend(ctx, tx)
+	if err != nil {
+		return fmt.Errorf("oncelinepgx: get the transaction's connection: %w", err)
+	}
+
+	a := &attempt{ctx: ctx, sqlTx: tx, session: store.Session(tx), loan: loan, conn: loan.Conn().(*pgx.Conn)}
+	defer func() { // f may panic
+		endErr := a.end()
+		if err == nil {
+			err = endErr
+		}
+	}()
+	return f(&handlerTx{attempt: a})
+}
