@@ -116,10 +116,12 @@ func TestRateLimitSpacesAllAttemptsAndSpendsNone(t *testing.T) {
 func TestKeyNearItsRateLimitRecoversFromFailures(t *testing.T) {
 	inVirtualTime(t, func(y *system) {
 		var failing atomic.Bool
-		y.start(func(context.Context, *sql.Tx, event) error {
+		var calls atomic.Int64
+		y.startCalling(func(context.Context, event) error {
 			if failing.Load() {
 				return errRefused
 			}
+			calls.Add(1)
 			return nil
 		}, onceline.RateLimit(rate.NewLimiter(2, 1).Wait))
 		sent, _ := y.feed(625*time.Millisecond, func(n int) string { return fmt.Sprint("k-", n) })
@@ -129,7 +131,7 @@ func TestKeyNearItsRateLimitRecoversFromFailures(t *testing.T) {
 		failing.Store(false)
 		y.await("the recovery", func() bool {
 			time.Sleep(time.Second)
-			return y.count(waitingRows) == 0 && int(sent.Load())-y.count("effects") < 3
+			return sent.Load()-calls.Load() < 3
 		})
 	})
 }
