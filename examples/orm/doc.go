@@ -1,4 +1,4 @@
-// Package orm has recipes for using package onceline with GORM and with sqlc. Copy what you
+// Package orm has recipes for using package onceline with GORM, sqlc and pgx. Copy what you
 // need; docs/guides/gorm-and-sqlc.md explains them.
 package orm
 

@@ -25,15 +25,21 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// TestRecipes: with each recipe, the application's rows commit or roll back with Onceline's.
-func TestRecipes(t *testing.T) {
+func startPostgres(t *testing.T) *servers.Database {
+	t.Helper()
 	if !strings.Contains(os.Getenv("ONCELINE_REQUIRE"), "postgres") {
 		t.Skip("needs a PostgreSQL server: set ONCELINE_REQUIRE=postgres")
 	}
-	ctx := t.Context()
-	server, err := servers.StartPostgres(ctx)
+	server, err := servers.StartPostgres(t.Context())
 	must(t, err)
-	defer server.Close(context.Background())
+	t.Cleanup(func() { server.Close(context.Background()) })
+	return server
+}
+
+// TestRecipes: with each recipe, the application's rows commit or roll back with Onceline's.
+func TestRecipes(t *testing.T) {
+	ctx := t.Context()
+	server := startPostgres(t)
 	schema, err := os.ReadFile("schema.sql")
 	must(t, err)
 
@@ -48,7 +54,7 @@ func TestRecipes(t *testing.T) {
 			must(t, err)
 			defer s.DB().Close()
 			defer s.Close()
-			_, err = s.DB().Exec("TRUNCATE onceline_outbox, onceline_marker; DROP TABLE IF EXISTS orders, invoices; " + string(schema))
+			_, err = s.DB().Exec("TRUNCATE onceline_outbox, onceline_marker; DROP TABLE IF EXISTS orders, invoices, parcels, stock; " + string(schema))
 			must(t, err)
 			orders := onceline.NewTopic[Order](s, "orders")
 			place := func(id string) error { return PlaceWithGORM(ctx, db, orders, id) }

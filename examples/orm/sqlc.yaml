@@ -7,3 +7,11 @@ sql:
       go:
         package: sqlcdb
         out: sqlcdb
+  - engine: postgresql
+    schema: schema.sql
+    queries: [queries.sql, pgx_queries.sql]
+    gen:
+      go:
+        package: pgxdb
+        out: pgxdb
+        sql_package: pgx/v5

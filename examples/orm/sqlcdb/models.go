@@ -11,3 +11,13 @@ type Invoice struct {
 type Order struct {
 	ID string
 }
+
+type Parcel struct {
+	OrderID string
+	Item    string
+}
+
+type Stock struct {
+	Item  string
+	Units int32
+}
