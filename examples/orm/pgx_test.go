@@ -53,14 +53,17 @@ func TestPgxRecipe(t *testing.T) {
 	for i := range placed {
 		must(t, PlaceWithPgx(ctx, pool, queries, orders, fmt.Sprint("order-", i)))
 	}
-	idle, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	must(t, onceline.WaitIdle(idle, s))
+	var invoices, parcels, units int
+	count := func() {
+		must(t, pool.QueryRow(ctx, "SELECT (SELECT count(*) FROM invoices), (SELECT count(*) FROM parcels), sum(units) FROM stock").Scan(&invoices, &parcels, &units))
+	}
+	for deadline := time.Now().Add(time.Minute); (invoices < placed || parcels < 2*placed) && time.Now().Before(deadline); count() {
+		time.Sleep(20 * time.Millisecond)
+	}
 	must(t, s.Close())
 	must(t, <-ended)
 
-	var invoices, parcels, units int
-	must(t, pool.QueryRow(ctx, "SELECT (SELECT count(*) FROM invoices), (SELECT count(*) FROM parcels), sum(units) FROM stock").Scan(&invoices, &parcels, &units))
+	count() // the pool is still open
 	if invoices != placed || parcels != 2*placed || units != 200-2*placed {
 		t.Errorf("%d orders left %d invoices, %d parcels and %d units in stock", placed, invoices, parcels, units)
 	}
