@@ -8,7 +8,8 @@ import (
 
 // Event is a message with a typed body.
 type Event[T any] struct {
-	// ID is required. Events of a topic that have the same ID are copies, and take effect once.
+	// ID is required. Events of a topic that have the same ID are copies, and take effect once, even
+	// if their types differ.
 	// Derive it from the business event, so that a repeated request gets the same ID.
 	ID string
 	// Key is optional. The events of a key are handled one after another; see [Ordered].
@@ -22,4 +23,21 @@ type Event[T any] struct {
 	NotBefore time.Time
 	// Attempt is 1 plus the number of the handler's failures for this event. Publish ignores it.
 	Attempt int
+
+	// Topic and Group name the handler's topic and group. Publish ignores them, and the next two
+	// fields. [Topic.TestPublished] leaves all four zero.
+	Topic, Group string
+	// Type is the event's type, or empty if it has none; see [Type].
+	Type string
+	// Time is when the event was published or, if it was delayed, when it became due. It is by the
+	// producer's clock, and may be zero for another producer's message.
+	Time time.Time
+}
+
+// withValue returns e with a value of another type.
+func withValue[T, V any](e Event[T], value V) Event[V] {
+	return Event[V]{
+		ID: e.ID, Key: e.Key, Value: value, Headers: e.Headers, NotBefore: e.NotBefore,
+		Attempt: e.Attempt, Topic: e.Topic, Group: e.Group, Type: e.Type, Time: e.Time,
+	}
 }

@@ -1,9 +1,8 @@
 package onceline
 
 import (
-	"cmp"
-	"context"
-	"database/sql"
+	"slices"
+	"strings"
 	"sync/atomic"
 
 	"github.com/onceline/onceline/broker"
@@ -13,25 +12,71 @@ import (
 	"github.com/onceline/onceline/internal/failed"
 )
 
-// group is a declared consumer group.
+// group is a declared consumer group. The service's mutex guards it until Run is called.
 type group struct {
 	name     string
 	entity   broker.Entity
-	idFrom   func(*broker.Message) string // may be nil
-	settings handlerSettings
-	handler  *engine.Handler
+	settings groupSettings
+	handlers []*handler  // at least one, and at most one for each type
 	gate     engine.Gate // may be nil
 
+	router     *router       // nil until Run is called
 	engine     *engine.Group // nil until Run is called
 	subscribed atomic.Bool
 }
 
+// handler is a declared handler, with the options of the declaration of its topic.
+type handler struct {
+	engine.Handler
+	format          *format
+	idFrom, keyFrom func(*broker.Message) string // may be nil
+}
+
+// addHandlerLocked adds a handler to a group, which it creates if necessary.
+func (t *topic) addHandlerLocked(name string, entity broker.Entity, h *handler, settings groupSettings) error {
+	g := &group{name: name, entity: entity}
+	i := slices.IndexFunc(t.groups, func(other *group) bool { return strings.EqualFold(other.name, name) })
+	if i >= 0 {
+		g = t.groups[i]
+	}
+
+	merged, err := g.settings.merged(settings)
+	switch {
+	case g.name != name:
+		return invalidf("it differs from group %q only in case, so some brokers would give its two handlers one subscription", g.name)
+	case slices.ContainsFunc(g.handlers, func(other *handler) bool { return other.format.eventType == h.format.eventType }):
+		return invalidf("it has two handlers for the same events; for two kinds of event, use the option Type, and for two effects of one event, use two groups")
+	case slices.ContainsFunc(g.handlers, func(other *handler) bool { return other.format.cloudEvents != h.format.cloudEvents }):
+		return invalidf("only some of its handlers' topics have the option CloudEvents")
+	case g.entity != entity:
+		return invalidf("its handlers' topics give it different settings with the option Entities")
+	case err != nil:
+		return err
+	case merged.groupCommit && (h.External || g.hasExternal()):
+		return invalidf("GroupCommit needs a transaction for each of the group's handlers")
+	}
+
+	g.settings = merged
+	g.handlers = append(g.handlers, h)
+	if i < 0 {
+		t.groups = append(t.groups, g)
+	}
+	return nil
+}
+
+// hasExternal reports whether a handler of the group is external.
+func (g *group) hasExternal() bool {
+	return slices.ContainsFunc(g.handlers, func(h *handler) bool { return h.External })
+}
+
 // addToEngine completes a group when Run begins.
 func (g *group) addToEngine(s *Service) {
+	g.router = g.newRouterLocked(s)
 	settings := engine.Settings{
 		Topic:         g.entity.Topic,
 		Name:          g.name,
-		Handlers:      []*engine.Handler{g.handler},
+		Handlers:      g.router.engineHandlers(),
+		Select:        g.router.selectHandler,
 		Gate:          g.gate,
 		GroupCommit:   g.settings.groupCommit,
 		HoldKey:       g.settings.holdKey,
@@ -41,8 +86,8 @@ func (g *group) addToEngine(s *Service) {
 		RateLimit:     g.settings.rateLimit,
 		Took:          s.telemetry.stores.Took(dedupotel.Inbox, g.Consumer()),
 	}
-	if g.idFrom != nil {
-		settings.Identify = g.identify
+	if g.router.readsIDs() {
+		settings.Identify = g.router.identify
 	}
 	g.engine = s.engine.AddGroup(settings)
 }
@@ -52,30 +97,3 @@ func (g *group) Consumer() string { return failed.Consumer(g.entity.Topic, g.nam
 
 // Stats implements [dedupotel.Counted].
 func (g *group) Stats() dedup.Stats { return g.engine.Stats() }
-
-// identify applies [IDFrom] to a message that doesn't come from the group's receiver.
-func (g *group) identify(m *broker.Message) {
-	if g.idFrom != nil {
-		m.ID = cmp.Or(g.idFrom(m), m.ID)
-	}
-}
-
-// testHandler implements [Topic.TestHandler].
-func (g *group) testHandler(e *engine.Engine) broker.Handler {
-	return func(ctx context.Context, d *broker.Delivery) error {
-		m := d.Message
-		g.identify(&m)
-		return e.TestAttempt(ctx, g.Consumer(), g.handler, m, max(d.Attempt.Number-1, 0))
-	}
-}
-
-// applyFunc is the type of [engine.Handler].Apply.
-type applyFunc = func(ctx context.Context, tx *sql.Tx, m broker.Message, attempt int) error
-
-// traced returns a function that records the span and the metrics of each call of apply.
-func (t *telemetry) traced(group broker.Entity, apply applyFunc) applyFunc {
-	return func(ctx context.Context, tx *sql.Tx, m broker.Message, attempt int) error {
-		traced := t.brokers.GroupHandler(group, func(ctx context.Context, _ *broker.Delivery) error { return apply(ctx, tx, m, attempt) })
-		return traced(ctx, &broker.Delivery{Message: m, Attempt: broker.Attempt{Number: attempt, Trust: broker.Exact}})
-	}
-}

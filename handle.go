@@ -7,8 +7,6 @@ import (
 	"database/sql"
 	"encoding/hex"
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/internal/engine"
@@ -17,7 +15,8 @@ import (
 
 // Handle makes group receive every event of the topic, and commits the effect of f once for each
 // ID. Replicas share the events of a group. Call it before [Service.Run], which returns
-// [broker.ErrInvalid] if the group's name or an option is invalid. Never rename a group.
+// [broker.ErrInvalid] if the group's name or an option is invalid. Never rename a group. With
+// the option [Type], f gets only the events of that type, and the group may have further handlers.
 //
 // f must write only through tx, and must not commit or roll it back. It may run more than once, but
 // only one run commits. Its result decides what happens next:
@@ -27,7 +26,7 @@ import (
 //   - [broker.Poison] makes it a dead letter, as does a body that can't be decoded.
 //   - Any other error, or a panic, is a failed attempt.
 func (t *Topic[T]) Handle(group string, f func(ctx context.Context, tx *sql.Tx, e Event[T]) error, options ...HandlerOption) {
-	t.addGroup(group, f, false, options)
+	t.addHandler(group, f, false, options)
 }
 
 // HandleExternal is like [Topic.Handle] for an effect outside the database, such as an HTTP call.
@@ -44,69 +43,59 @@ func (t *Topic[T]) HandleExternal(group string, f func(ctx context.Context, idem
 	if f == nil {
 		call = nil
 	}
-	t.addGroup(group, call, true, options)
+	t.addHandler(group, call, true, options)
 }
 
-func (t *Topic[T]) addGroup(name string, f func(context.Context, *sql.Tx, Event[T]) error, external bool, options []HandlerOption) {
+func (t *Topic[T]) addHandler(name string, f func(context.Context, *sql.Tx, Event[T]) error, external bool, options []HandlerOption) {
 	if t.invalid != nil {
 		return
 	}
-	g := &group{name: name, entity: t.s.link.profile.entity(t.name, name, t.settings)}
-	if t.settings.idFrom != nil {
-		g.idFrom = t.readID
-	}
+	entity := t.s.link.profile.entity(t.name, name, t.settings)
 	settings := t.s.defaults
 	for _, apply := range options {
 		apply(&settings)
 	}
 
+	h := &handler{format: t.format, idFrom: t.settings.idFrom, keyFrom: t.settings.keyFrom}
+	h.Handler = engine.Handler{External: external, MaxAttempts: settings.maxAttempts, Backoff: settings.backoff, Timeout: settings.timeout}
+	h.Apply = t.s.applying(entity, name, t.format, func(ctx context.Context, tx *sql.Tx, encoded Event[[]byte]) error {
+		e, err := t.decode(encoded)
+		if err != nil {
+			return err
+		}
+		t.warnIfDataIsDropped(e, encoded.Value)
+		return f(ctx, tx, e)
+	})
+
 	_ = t.s.declare(fmt.Sprintf("group %q of %s", name, t.name), func() error { // Run returns the error
-		switch {
-		case f == nil:
+		if f == nil {
 			return invalidf("the handler is nil")
-		case external && settings.groupCommit:
-			return invalidf("GroupCommit needs a handler with a transaction")
-		case slices.ContainsFunc(t.shared.groups, func(other *group) bool { return strings.EqualFold(other.name, name) }):
-			return invalidf("it has two handlers; give each its own group")
 		}
 		if err := cmp.Or(checkName(name, groupName), settings.validate()); err != nil {
 			return err
 		}
-		apply := func(ctx context.Context, tx *sql.Tx, m broker.Message, attempt int) error {
-			e, err := t.decode(m, attempt)
-			if err != nil {
-				return err
-			}
-			return f(ctx, tx, e)
-		}
-		g.settings = settings
-		g.handler = &engine.Handler{Apply: t.s.telemetry.traced(g.entity, apply), External: external, MaxAttempts: settings.maxAttempts, Backoff: settings.backoff, Timeout: settings.timeout}
-		t.shared.groups = append(t.shared.groups, g)
-		return nil
+		return t.shared.addHandlerLocked(name, entity, h, settings.groupSettings)
 	})
 }
 
-// readID calls the function of [IDFrom]. That happens before the message can be stored, so a panic
-// would otherwise crash every replica, without ever counting as an attempt.
-func (t *Topic[T]) readID(m *broker.Message) string {
-	defer func() {
-		if v := recover(); v != nil {
-			t.s.config.ErrorHook(fmt.Errorf("%s: IDFrom panicked on message %q: %v", t.name, m.ID, v))
-		}
-	}()
-	return t.settings.idFrom(m)
-}
+// applyFunc is the type of [engine.Handler].Apply.
+type applyFunc = func(ctx context.Context, tx *sql.Tx, m broker.Message, attempt int) error
 
-func (t *Topic[T]) decode(m broker.Message, attempt int) (Event[T], error) {
-	e := Event[T]{ID: m.ID, Key: m.Key, Attempt: attempt}
-	// The reserved headers describe this delivery. They would misroute an event that is published again.
-	e.Headers = slices.DeleteFunc(slices.Clone(m.Headers), func(h broker.Header) bool { return strings.HasPrefix(h.Key, broker.ReservedPrefix) })
-	var target any = &e.Value
-	if t.settings.hasCodec {
-		target = decodeTarget(&e.Value)
+// applying returns the function that passes a message of a group to handle, through the middleware.
+// It records the span and the metrics of each call.
+func (s *Service) applying(entity broker.Entity, group string, f *format, handle func(context.Context, *sql.Tx, Event[[]byte]) error) applyFunc {
+	return func(ctx context.Context, tx *sql.Tx, m broker.Message, attempt int) error {
+		traced := s.telemetry.brokers.GroupHandler(entity, func(ctx context.Context, _ *broker.Delivery) error {
+			e, malformed := f.event(m)
+			e.Group = group
+			e.Attempt = attempt
+			return callThrough(ctx, s.config.Middleware, tx, e, func(ctx context.Context) error {
+				if malformed != nil {
+					return malformed
+				}
+				return handle(ctx, tx, e)
+			})
+		})
+		return traced(ctx, &broker.Delivery{Message: m, Attempt: broker.Attempt{Number: attempt, Trust: broker.Exact}})
 	}
-	if err := t.settings.unmarshal(m.Body, target); err != nil {
-		return e, broker.Poison(fmt.Errorf("decode the body as %T: %w", e.Value, err))
-	}
-	return e, nil
 }

@@ -9,19 +9,54 @@ import (
 )
 
 // HandlerOption is an option of [Topic.Handle] and [Topic.HandleExternal].
+//
+// [MaxAttempts], [Backoff] and [Timeout] apply to one handler. The other options apply to its whole
+// group, so pass them to any one of the group's handlers. Conflicting values are [broker.ErrInvalid].
 type HandlerOption func(*handlerSettings)
 
 type handlerSettings struct {
 	maxAttempts int
 	backoff     broker.Backoff
 	timeout     time.Duration
-	workers     int // zero for the default, which depends on groupCommit
-	groupCommit bool
+	groupSettings
+	invalid error // the error of an option's argument
+}
 
-	holdKey, noKeyOrder bool
-	maxConcurrent       int
-	rateLimit           func(context.Context) error
-	invalid             error // the error of an option's argument
+// groupSettings has the options that the handlers of a group share. A zero value means "not set".
+type groupSettings struct {
+	workers       int // the default depends on groupCommit and maxConcurrent
+	maxConcurrent int
+	rateLimit     func(context.Context) error
+
+	groupCommit, holdKey, noKeyOrder, ignoreOtherTypes bool
+}
+
+var errTwoRateLimits = invalidf("RateLimit is given twice; it applies to the whole group, so give it once")
+
+// merged returns the settings of a group that also has a handler with the settings other.
+func (s groupSettings) merged(other groupSettings) (groupSettings, error) {
+	conflict := func(a, b int) bool { return a != 0 && b != 0 && a != b }
+	switch {
+	case conflict(s.workers, other.workers):
+		return s, invalidf("Workers is both %d and %d; it applies to the whole group", s.workers, other.workers)
+	case conflict(s.maxConcurrent, other.maxConcurrent):
+		return s, invalidf("MaxConcurrent is both %d and %d; it applies to the whole group", s.maxConcurrent, other.maxConcurrent)
+	case s.rateLimit != nil && other.rateLimit != nil:
+		return s, errTwoRateLimits
+	case (s.holdKey || other.holdKey) && (s.noKeyOrder || other.noKeyOrder):
+		return s, invalidf("HoldKey and NoKeyOrder contradict each other")
+	}
+
+	s.workers = cmp.Or(s.workers, other.workers)
+	s.maxConcurrent = cmp.Or(s.maxConcurrent, other.maxConcurrent)
+	if other.rateLimit != nil {
+		s.rateLimit = other.rateLimit
+	}
+	s.groupCommit = s.groupCommit || other.groupCommit
+	s.holdKey = s.holdKey || other.holdKey
+	s.noKeyOrder = s.noKeyOrder || other.noKeyOrder
+	s.ignoreOtherTypes = s.ignoreOtherTypes || other.ignoreOtherTypes
+	return s, nil
 }
 
 func defaultSettings(c Config) handlerSettings {
@@ -34,8 +69,6 @@ func (s handlerSettings) validate() error {
 	switch {
 	case s.invalid != nil:
 		return s.invalid
-	case s.holdKey && s.noKeyOrder:
-		return invalidf("HoldKey and NoKeyOrder contradict each other")
 	case s.maxAttempts < 1:
 		return invalidf("MaxAttempts is %d; it must be positive", s.maxAttempts)
 	case s.backoff.Min < 0 || s.backoff.Max < s.backoff.Min || s.backoff.Max > broker.MaxDelay:
@@ -75,8 +108,15 @@ func Workers(n int) HandlerOption { return func(s *handlerSettings) { s.workers 
 
 // GroupCommit lets concurrent events share a transaction, which raises the throughput of a quick
 // handler. If one event fails, the handler may run again for the others; only one run commits.
-// See [dedup.GroupCommit]. It is an error with [Topic.HandleExternal].
+// See [dedup.GroupCommit]. It is an error in a group that has an external handler.
 func GroupCommit() HandlerOption { return func(s *handlerSettings) { s.groupCommit = true } }
+
+// IgnoreOtherTypes makes the group skip the events whose [Type] it has no handler for. By default
+// such an event is a failed attempt. An event without a type is never skipped.
+//
+// A skipped event is done, and is not handled later. So if you add a handler for a type that is
+// already being published, the old replicas skip its events until the deploy has ended.
+func IgnoreOtherTypes() HandlerOption { return func(s *handlerSettings) { s.ignoreOtherTypes = true } }
 
 // HoldKey makes a dead letter block the later events of its key, until it is retried or deleted. By
 // default they continue, so a retried dead letter takes effect after them.
@@ -102,16 +142,19 @@ func MaxConcurrent(n int) HandlerOption {
 }
 
 // RateLimit makes each attempt of the group wait until wait returns nil. Pass the method Wait of a
-// limiter such as that of golang.org/x/time/rate; groups may share one. The wait counts towards no
-// timeout, and holds no database connection.
+// limiter such as that of golang.org/x/time/rate; groups may share one, but a group has only one. The
+// wait counts towards no timeout, and holds no database connection.
 //
 // wait must return when its context ends. It may be called for an event that then needs no attempt.
 // If it returns another error, it is called again a second later.
 func RateLimit(wait func(context.Context) error) HandlerOption {
 	return func(s *handlerSettings) {
-		s.rateLimit = wait
-		if wait == nil {
+		switch {
+		case wait == nil:
 			s.invalid = invalidf("RateLimit needs a function")
+		case s.rateLimit != nil:
+			s.invalid = errTwoRateLimits
 		}
+		s.rateLimit = wait
 	}
 }

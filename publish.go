@@ -31,15 +31,16 @@ func (t *Topic[T]) Publish(ctx context.Context, tx *sql.Tx, events ...Event[T]) 
 	}
 	messages := make([]broker.Message, len(events))
 	for i, e := range events {
-		body, err := t.settings.marshal(e.Value)
+		var err error
+		messages[i], err = t.encode(e)
 		if err != nil {
-			return broker.Errorf(broker.ErrInvalid, err, "onceline: publish %q to %s: encode the value", e.ID, t.name)
+			return fmt.Errorf("onceline: publish %q to %s: %w", e.ID, t.name, err)
 		}
-		messages[i] = broker.Message{ID: e.ID, Key: e.Key, Body: body, Headers: e.Headers, NotBefore: e.NotBefore}
 		t.s.telemetry.brokers.Inject(ctx, &messages[i])
 		if err := checkMessage(&messages[i], t.shared.limits.Load()); err != nil {
 			return fmt.Errorf("onceline: publish %q to %s: %w", e.ID, t.name, err)
 		}
+		t.warnIfIDIsReused(e.ID)
 	}
 	if topics, ok := t.s.published.Load(tx); ok {
 		topics.(*sync.Map).Store(t.name, nil)

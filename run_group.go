@@ -32,12 +32,9 @@ func (r *run) startGroup(ctx context.Context, conn broker.Conn, g *group) {
 }
 
 func (r *run) consume(ctx context.Context, conn broker.Conn, g *group, e broker.Entity, h broker.Handler, workers int, options ...broker.ReceiverOption) error {
-	if g.idFrom != nil {
-		options = append(options, broker.IDFrom(g.idFrom))
-	}
 	var receiver broker.Receiver
 	err := r.setUp(ctx, "subscribe to "+e.Topic, func(ctx context.Context) (err error) {
-		receiver, err = broker.Subscribe(ctx, conn, e, options...)
+		receiver, err = g.router.subscribe(ctx, conn, e, options...)
 		return err
 	})
 	if err != nil {
@@ -48,7 +45,7 @@ func (r *run) consume(ctx context.Context, conn broker.Conn, g *group, e broker.
 		g.subscribed.Store(true)
 		defer g.subscribed.Store(false)
 	}
-	return broker.Consume(ctx, receiver, h, r.consumeOptions(g, workers))
+	return broker.Consume(ctx, receiver, g.router.withFinalKey(e, h), r.consumeOptions(g, workers))
 }
 
 func (r *run) consumeOptions(g *group, workers int) broker.ConsumeOptions {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -45,6 +46,8 @@ type Config struct {
 	// Backoff sets the delays between attempts. The zero value doubles them from 1 s to 2 h,
 	// without jitter. If only Min or Max is zero, it has that default.
 	Backoff broker.Backoff
+	// Middleware wraps every attempt of every handler. The first is the outermost.
+	Middleware []Middleware
 
 	// ConsoleToken, if set, is required of every client of the web console in [Service.Admin]. It
 	// must have at least 16 characters. Without it, only loopback clients are served. Set it if a
@@ -102,6 +105,7 @@ func Open(ctx context.Context, c Config) (*Service, error) {
 		c.Store.WarningHook = c.ErrorHook
 	}
 	c.Broker = urltext.TrimBroker(c.Broker)
+	c.Middleware = slices.Clone(c.Middleware)
 
 	s := &Service{config: c, defaults: defaultSettings(c), topics: map[string]*topic{}}
 	s.close = sync.OnceValue(s.release)
@@ -124,6 +128,8 @@ func (s *Service) open(ctx context.Context) (err error) {
 		return invalidf("Config.ConsoleToken must have at least %d characters", console.MinToken)
 	case c.Broker == "":
 		return invalidf("set Config.Broker to the broker's URL")
+	case slices.ContainsFunc(c.Middleware, func(m Middleware) bool { return m == nil }):
+		return invalidf("Config.Middleware has a nil function")
 	}
 	if err := s.defaults.validate(); err != nil {
 		return err
@@ -158,6 +164,16 @@ func (s *Service) open(ctx context.Context) (err error) {
 
 func invalidf(format string, args ...any) error {
 	return broker.Errorf(broker.ErrInvalid, nil, format, args...)
+}
+
+// warn passes a warning about a topic to the hook. group and id may be empty.
+func (s *Service) warn(topic, group, id, format string, args ...any) {
+	subject := topic
+	if group != "" {
+		subject = failed.Consumer(topic, group)
+	}
+	err := fmt.Errorf("%s: %w", subject, fmt.Errorf(format, args...))
+	s.config.ErrorHook(warning.About{Topic: topic, Group: group, ID: id}.Wrap(err))
 }
 
 // DB returns the connection pool, for your own tables too. In a handler or in [Service.InTx], use

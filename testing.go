@@ -4,51 +4,102 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/internal/failed"
 )
 
-// TestHandler returns the handler of a group with its inbox, for unit tests and package brokertest.
+// TestHandler returns the handlers of a group with its inbox, for unit tests and package brokertest.
 // It needs no [Service.Run]. It returns the handler's errors instead of storing the event, so the
 // test decides about retries. If the group has no valid handler, it returns [broker.ErrInvalid].
+//
+// A message without a type gets the [Type] of t. The topic's other options and the middleware apply
+// as they do in Run.
 func (t *Topic[T]) TestHandler(group string) broker.Handler {
+	r, err := t.testRouter(group)
+	return func(ctx context.Context, d *broker.Delivery) error {
+		if err != nil {
+			return err
+		}
+
+		m := d.Message
+		if t.format.eventType != "" && r.format.typeOf(&m) == "" {
+			m.Headers = slices.Concat(broker.Headers{{Key: typeHeader, Value: t.format.eventType}}, m.Headers)
+		}
+		r.identify(&m)
+		return t.s.engine.TestAttempt(ctx, failed.Consumer(t.name, group), r.selectHandler(&m), m, max(d.Attempt.Number-1, 0))
+	}
+}
+
+func (t *Topic[T]) testRouter(group string) (*router, error) {
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()
 	if t.invalid == nil {
 		for _, g := range t.shared.groups {
 			if g.name == group {
-				return g.testHandler(t.s.engine)
+				return g.newRouterLocked(t.s), nil
 			}
 		}
 	}
-	err := broker.Errorf(broker.ErrInvalid, t.s.invalid, "onceline: group %q of %s has no handler", group, t.name)
-	return func(context.Context, *broker.Delivery) error { return err }
+	return nil, broker.Errorf(broker.ErrInvalid, t.s.invalid, "onceline: group %q of %s has no handler", group, t.name)
 }
 
 // TestPublished returns the events that committed transactions have published to the topic, oldest
 // first and with any copies. It reads the outbox, so it is for tests that don't call [Service.Run].
 // NotBefore is set for the events that are still delayed.
+//
+// If a declaration of the topic has the option [Type], it returns only the events with the type of t.
 func (t *Topic[T]) TestPublished(ctx context.Context) ([]Event[T], error) {
 	if t.invalid != nil {
 		return nil, t.invalid
 	}
+	t.s.mu.Lock()
+	hasTypes := t.shared.types.hasNamed
+	t.s.mu.Unlock()
+
 	rows, err := t.s.db.ListOutbox(ctx, dedup.OutboxQuery{Topic: t.name, Limit: math.MaxInt32})
 	if err != nil {
 		return nil, err
 	}
-	events := make([]Event[T], len(rows))
-	for i, row := range rows {
+	events := make([]Event[T], 0, len(rows))
+	for _, row := range rows {
 		m, err := t.s.db.OutboxMessage(ctx, t.name, row.Seq)
+		if err == nil && hasTypes && typeInHeader(m.Headers) != t.format.eventType {
+			continue
+		}
+		var e Event[T]
 		if err == nil {
-			events[i], err = t.decode(m, 0)
+			e, err = t.asPublished(m)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("onceline: read event %q of %s: %w", row.ID, t.name, err)
 		}
+
 		if row.Status == dedup.RowDelayed {
-			events[i].NotBefore = row.Due
+			e.NotBefore = row.Due
 		}
+		events = append(events, e)
 	}
 	return events, nil
+}
+
+// asPublished returns the event in an outbox row without the fields and headers that Publish has
+// added, so that a test can compare whole events.
+func (t *Topic[T]) asPublished(m broker.Message) (Event[T], error) {
+	e, err := t.format.event(m)
+	if err != nil {
+		return Event[T]{}, err
+	}
+
+	if t.format.cloudEvents {
+		e.Headers = slices.DeleteFunc(e.Headers, func(h broker.Header) bool {
+			return attributeOf(h) == "id" || attributeOf(h) == "source" || isContentType(h) && t.format.isJSON
+		})
+	}
+	if len(e.Headers) == 0 && len(m.Headers) > 0 {
+		e.Headers = nil
+	}
+	return t.decode(Event[[]byte]{ID: e.ID, Key: e.Key, Value: e.Value, Headers: e.Headers})
 }

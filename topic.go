@@ -4,12 +4,15 @@ import (
 	"cmp"
 	"database/sql"
 	"fmt"
+	"reflect"
 	"regexp"
 	"strings"
 	"sync/atomic"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/broker/cloudevents"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/internal/warning"
 )
 
 // Topic is a named stream of events whose values have the type T. It is safe for concurrent use.
@@ -17,8 +20,11 @@ type Topic[T any] struct {
 	s        *Service
 	name     string
 	settings topicSettings
+	format   *format
 	shared   *topic
 	invalid  error
+
+	envelopeChecks warning.Reminder // limits the cost of [Topic.warnIfDataIsDropped]
 }
 
 // topic is the state that all declarations of a topic share.
@@ -29,6 +35,7 @@ type topic struct {
 	limits   atomic.Pointer[broker.Limits]
 	ensured  chan struct{} // closed when the topic and all its groups exist
 	groups   []*group      // fixed once Run is called
+	types    topicTypes
 }
 
 var (
@@ -58,7 +65,8 @@ func (s *Service) checkDistinctLocked(name string) error {
 }
 
 // NewTopic declares a topic that the service publishes to or handles. Call it before [Service.Run].
-// name must be portable; see [broker.Entity].
+// name must be portable; see [broker.Entity]. If the topic has several types of event, declare it
+// once for each, with the option [Type].
 //
 // If the name or an option is invalid, Run and [Topic.Publish] return [broker.ErrInvalid].
 func NewTopic[T any](s *Service, name string, options ...TopicOption) *Topic[T] {
@@ -66,24 +74,78 @@ func NewTopic[T any](s *Service, name string, options ...TopicOption) *Topic[T] 
 	for _, apply := range options {
 		apply(&t.settings)
 	}
+	value := reflect.TypeFor[T]()
+	t.format = &format{
+		topic:       name,
+		eventType:   t.settings.eventType,
+		cloudEvents: t.settings.cloudEvents,
+		binding:     cloudevents.BindingFor(s.config.Broker),
+		isJSON:      !t.settings.hasCodec && value != reflect.TypeFor[[]byte](),
+	}
+
 	entity := s.link.profile.entity(name, "", t.settings)
-	t.invalid = s.declare(fmt.Sprintf("topic %q", name), func() error {
-		if err := cmp.Or(checkName(name, topicName), s.checkDistinctLocked(name)); err != nil {
-			return err
+	var rival reflect.Type
+	t.invalid = s.declare(fmt.Sprintf("topic %q", name), func() (err error) {
+		t.shared, err = s.addTopicLocked(name, entity, t.settings)
+		if err == nil {
+			rival = t.shared.types.addLocked(t.settings.eventType, value)
 		}
-		switch t.shared = s.topics[name]; {
-		case t.settings.marshal == nil || t.settings.unmarshal == nil:
-			return invalidf("Codec needs both functions")
-		case entity.Topic != name:
-			return invalidf("Entities must not change Topic")
-		case t.shared == nil:
-			t.shared = &topic{entity: entity, noResend: t.settings.noResend, outbox: dedup.NewOutbox(s.db, name, dedup.OutboxOptions{}), ensured: make(chan struct{})}
-			t.shared.limits.Store(&s.link.profile.Limits)
-			s.topics[name] = t.shared
-		case t.shared.entity != entity || t.shared.noResend != t.settings.noResend:
-			return invalidf("it is declared twice, with different options")
-		}
-		return nil
+		return err
 	})
+	if rival != nil {
+		s.warn(name, "", "", "the topic is declared for both %s and %s, and each handler decodes every event as its own; give each declaration the option Type", rival, value)
+	}
 	return t
+}
+
+// addTopicLocked checks a declaration, and returns the state that it shares with the topic's others.
+func (s *Service) addTopicLocked(name string, entity broker.Entity, settings topicSettings) (*topic, error) {
+	if err := cmp.Or(checkName(name, topicName), s.checkDistinctLocked(name), settings.invalid); err != nil {
+		return nil, err
+	}
+
+	shared := s.topics[name]
+	switch {
+	case settings.marshal == nil || settings.unmarshal == nil:
+		return nil, invalidf("Codec needs both functions")
+	case entity.Topic != name:
+		return nil, invalidf("Entities must not change Topic")
+	case shared == nil:
+		shared = &topic{entity: entity, noResend: settings.noResend, outbox: dedup.NewOutbox(s.db, name, dedup.OutboxOptions{}), ensured: make(chan struct{})}
+		shared.limits.Store(&s.link.profile.Limits)
+		s.topics[name] = shared
+	case shared.entity != entity || shared.noResend != settings.noResend:
+		return nil, invalidf("it is declared twice, with different options")
+	}
+	return shared, nil
+}
+
+// encode returns the message that publishes an event.
+func (t *Topic[T]) encode(e Event[T]) (broker.Message, error) {
+	body, err := t.settings.marshal(e.Value)
+	if err != nil {
+		return broker.Message{}, broker.Errorf(broker.ErrInvalid, err, "encode the value")
+	}
+	return t.format.message(withValue(e, body))
+}
+
+// decode decodes the value of an event. Its error is poison.
+func (t *Topic[T]) decode(e Event[[]byte]) (Event[T], error) {
+	value, err := t.decodeValue(e.Value)
+	if err != nil {
+		err = broker.Poison(fmt.Errorf("decode the body as %T: %w", value, err))
+	}
+	return withValue(e, value), err
+}
+
+func (t *Topic[T]) decodeValue(body []byte) (value T, err error) {
+	if len(body) == 0 && t.format.cloudEvents && reflect.TypeFor[T]().Size() == 0 { // a CloudEvent needs no data
+		return value, nil
+	}
+	var target any = &value
+	if t.settings.hasCodec {
+		target = decodeTarget(&value)
+	}
+	err = t.settings.unmarshal(body, target)
+	return value, err
 }

@@ -15,13 +15,46 @@ type topicSettings struct {
 	hasCodec          bool
 	marshal           func(any) ([]byte, error)
 	unmarshal         func([]byte, any) error
-	idFrom            func(*broker.Message) string
 	adjust            func(*broker.Entity)
+
+	eventType       string
+	cloudEvents     bool
+	idFrom, keyFrom func(*broker.Message) string
+	invalid         error // the error of an option's argument
 }
 
 // Ordered makes handlers get the events of each key in the order of publishing. Different keys run
 // in parallel. All services must agree on this option, and most brokers can't change it later.
 func Ordered() TopicOption { return func(s *topicSettings) { s.ordered = true } }
+
+// Type names the type of the declaration's events, so that a topic can have several. Declare the
+// topic once for each type. Publish puts the name in the header "event-type", and a handler gets
+// only the events that have this name. name is printable text of 1 to 255 bytes.
+//
+// A group may have one handler for each type. They share one inbox, so an ID must be unique across
+// the types, and one order for each key. An event without a handler is a failed attempt, within the
+// limits of [Config], unless the group has [IgnoreOtherTypes].
+//
+// A handler without this option gets every event if it is the only one of its group. Otherwise it
+// gets the events that have no type.
+func Type(name string) TopicOption {
+	return func(s *topicSettings) {
+		s.eventType = name
+		s.invalid = checkTypeName(name)
+	}
+}
+
+// CloudEvents makes the topic's events CloudEvents 1.0. The handlers of a group must agree on it.
+//
+// A handler gets an event's data as its value, in both the binary and the structured mode. The
+// extension partitionkey is its key. Its ID is the source, a space and the attribute id, or only
+// that attribute if the source is this topic. The attributes id, source, subject and dataschema, and
+// the other extensions, are headers such as "ce-subject". A malformed event becomes a dead letter,
+// and a message that is no CloudEvent is handled as it is without this option.
+//
+// Publish uses the binary mode of the broker's protocol binding. The source is the topic's name, and
+// so is the type unless [Type] sets it. Headers such as "ce-subject" set further attributes.
+func CloudEvents() TopicOption { return func(s *topicSettings) { s.cloudEvents = true } }
 
 // Codec sets the format of the bodies. The functions work like those of encoding/json: marshal gets
 // a T, and unmarshal a *T. If T is a pointer, as with Protocol Buffers, unmarshal gets a T that
@@ -56,10 +89,24 @@ func unmarshalDefault(body []byte, value any) error {
 }
 
 // IDFrom takes the ID of a received event from a header or the body, for a producer that doesn't
-// use Onceline. id must return the same value for every copy. If it returns "" or panics, the ID is
-// unchanged. A panic is reported to [Config].ErrorHook.
+// use Onceline. id must return the same value for every copy, and must not change m. If it returns
+// "" or panics, the ID is unchanged, and [Config].ErrorHook gets a warning. It is also called for a
+// dead letter without an ID that is retried.
+//
+// id gets the message as it has arrived, and takes precedence over [CloudEvents]. With [Type], it
+// gets the messages of that type. The first such function of a group also gets the messages for
+// which the group has no handler yet.
 func IDFrom(id func(m *broker.Message) string) TopicOption {
 	return func(s *topicSettings) { s.idFrom = id }
+}
+
+// KeyFrom is like [IDFrom] for the key of a received event. key may be called more than once for a
+// message. If it returns "", the key is unchanged, without a warning.
+//
+// The events of a key are handled in the order in which they reach a replica. To keep the order of
+// publishing, the producer must send them to one partition, session or message group.
+func KeyFrom(key func(m *broker.Message) string) TopicOption {
+	return func(s *topicSettings) { s.keyFrom = key }
 }
 
 // NoResend is for a topic with a consumer that has no inbox. If a publish gets no response until

@@ -1,6 +1,7 @@
 package cloudevents
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"strconv"
@@ -42,6 +43,10 @@ func decodeStructured(contentType string, body []byte) (Event, error) {
 	if labelled && mediaType(contentType) != ContentType {
 		return Event{}, broker.Errorf(broker.ErrUnsupported, nil, "CloudEvent: the event format %s is not supported; use JSON", contentType)
 	}
+	if !labelled && !bytes.Contains(body, []byte("specversion")) && !bytes.Contains(body, []byte(`\u`)) { // saves parsing a plain message
+		return Event{}, ErrNoEvent
+	}
+
 	var members map[string]json.RawMessage
 	if err := json.Unmarshal(body, &members); err != nil || members["specversion"] == nil {
 		if labelled {

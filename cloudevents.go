@@ -1,0 +1,173 @@
+package onceline
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/broker/cloudevents"
+)
+
+// attributePrefix begins the headers in which a handler gets the attributes of a CloudEvent.
+const attributePrefix = "ce-"
+
+// attributeOf returns the name of the attribute that a header has in any protocol binding, or "".
+func attributeOf(h broker.Header) string {
+	key := strings.ToLower(h.Key)
+	for _, prefix := range [...]string{attributePrefix, "ce_", "cloudevents_", "cloudevents:"} {
+		if name, ok := strings.CutPrefix(key, prefix); ok {
+			return name
+		}
+	}
+	return ""
+}
+
+func isContentType(h broker.Header) bool { return strings.EqualFold(h.Key, broker.HeaderContentType) }
+
+// toCloudEvent converts a message to binary mode. The message keeps its ID and its key.
+func (f *format) toCloudEvent(m broker.Message) (broker.Message, error) {
+	m.Time = time.Now().Truncate(time.Millisecond)
+	if m.NotBefore.After(m.Time) {
+		m.Time = m.NotBefore
+	}
+	ce := cloudevents.Event{ID: m.ID, Source: f.topic, Type: cmp.Or(typeInHeader(m.Headers), f.topic), Time: m.Time.UTC(), Extensions: map[string]any{}}
+	if m.Key != "" {
+		ce.Extensions["partitionkey"] = m.Key
+	}
+
+	var plain broker.Headers
+	for _, h := range m.Headers {
+		switch name := attributeOf(h); {
+		case isContentType(h), name == "datacontenttype":
+			ce.DataContentType = h.Value
+		case name == "subject":
+			ce.Subject = h.Value
+		case name == "dataschema":
+			ce.DataSchema = h.Value
+		case slices.Contains([]string{"specversion", "id", "source", "type", "time", "partitionkey"}, name):
+			// These describe an event that was received and is now published again.
+		case name != "" && name != "data" && strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789") == "":
+			ce.Extensions[name] = h.Value
+		default:
+			plain = append(plain, h)
+		}
+	}
+	if f.isJSON {
+		ce.DataContentType = "application/json"
+	}
+
+	encoded, err := f.binding.Encode(ce)
+	if err != nil {
+		return m, err
+	}
+	m.Headers = append(plain, encoded.Headers...)
+	slices.SortStableFunc(m.Headers, func(a, b broker.Header) int { return cmp.Compare(headerRank(a), headerRank(b)) })
+	return m, nil
+}
+
+// headerRank orders the headers of a CloudEvent by their importance. SQS has room for only five or
+// six as attributes, and other consumers than Onceline's don't see the rest.
+func headerRank(h broker.Header) int {
+	switch name := attributeOf(h); {
+	case name == "specversion", name == "id", name == "source", name == "type":
+		return 0
+	case name == "datacontenttype", isContentType(h):
+		return 1
+	case isTypeHeader(h), name == "time":
+		return 3
+	}
+	return 2
+}
+
+// fromCloudEvent replaces the parts of e that the CloudEvent in m defines. A plain message leaves e
+// unchanged.
+func (f *format) fromCloudEvent(m *broker.Message, e Event[[]byte]) (Event[[]byte], error) {
+	ce, err := f.binding.Decode(m)
+	if errors.Is(err, cloudevents.ErrNoEvent) {
+		return e, nil
+	} else if err != nil {
+		return e, broker.Poison(err)
+	}
+
+	e.Value = ce.Data
+	if ce.Source != f.topic || ce.Type != f.topic { // otherwise the type only fills a required attribute
+		e.Type = ce.Type
+	}
+	if !ce.Time.IsZero() {
+		e.Time = ce.Time
+	}
+
+	// Without specversion, these headers don't make a CloudEvent of an event that is published again.
+	attributes := map[string]any{"id": ce.ID, "source": ce.Source, "subject": ce.Subject, "dataschema": ce.DataSchema}
+	maps.Copy(attributes, ce.Extensions)
+	delete(attributes, "partitionkey")
+	e.Headers = slices.DeleteFunc(e.Headers, func(h broker.Header) bool { return attributeOf(h) != "" || isContentType(h) })
+	for _, name := range slices.Sorted(maps.Keys(attributes)) {
+		if value := fmt.Sprint(attributes[name]); value != "" {
+			e.Headers = append(e.Headers, broker.Header{Key: attributePrefix + name, Value: value})
+		}
+	}
+	if ce.DataContentType != "" {
+		e.Headers = append(e.Headers, broker.Header{Key: broker.HeaderContentType, Value: ce.DataContentType})
+	}
+	return e, nil
+}
+
+// cloudEventIdentity returns the ID and the key of the CloudEvent in m. They are empty if the topic
+// lacks the option CloudEvents, or if m has no valid event.
+func (f *format) cloudEventIdentity(m *broker.Message) (id, key string) {
+	if !f.cloudEvents {
+		return "", ""
+	}
+	ce, err := f.binding.Decode(m)
+	if err != nil {
+		return "", ""
+	}
+
+	if value, ok := ce.Extensions["partitionkey"]; ok {
+		key = fmt.Sprint(value)
+	}
+	if ce.Source != f.topic {
+		return ce.MessageID(), key
+	}
+	return unescapedAs(ce.ID, m.ID), unescapedAs(key, m.Key)
+}
+
+// unescapedAs returns field if attribute is its percent-encoded form, and otherwise attribute. An
+// event that a bridge has moved from NATS still has that broker's encoding.
+func unescapedAs(attribute, field string) string {
+	if plain, err := url.PathUnescape(attribute); err == nil && plain == field {
+		return field
+	}
+	return attribute
+}
+
+// warnIfDataIsDropped warns if body is a structured CloudEvent whose data had no influence on the
+// value that was decoded from it. A type that describes the whole envelope is no mistake.
+func (t *Topic[T]) warnIfDataIsDropped(e Event[T], body []byte) {
+	if t.format.cloudEvents || !bytes.Contains(body, []byte(`"specversion"`)) || !t.envelopeChecks.IsDue() {
+		return
+	}
+	ce, err := t.format.binding.Decode(&broker.Message{Body: body})
+	var members map[string]json.RawMessage
+	if err != nil || len(ce.Data) == 0 || json.Unmarshal(body, &members) != nil {
+		return
+	}
+
+	delete(members, "data")
+	delete(members, "data_base64")
+	envelope, _ := json.Marshal(members) // the members are valid JSON
+	defer func() { _ = recover() }()     // a codec that panics without the data uses it
+	if value, err := t.decodeValue(envelope); err == nil && reflect.DeepEqual(value, e.Value) {
+		t.s.warn(e.Topic, e.Group, e.ID, "event %q is a CloudEvent, and decoding its envelope as %T drops the data; give the topic the option CloudEvents", e.ID, e.Value)
+	}
+}
