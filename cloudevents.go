@@ -70,6 +70,11 @@ func (f *format) toCloudEvent(m broker.Message) (broker.Message, error) {
 		return m, err
 	}
 	m.Headers = append(plain, encoded.Headers...)
+	for _, h := range encoded.Headers {
+		if name := attributeOf(h); name != "" && f.repeatsAttributes {
+			m.Headers = append(m.Headers, broker.Header{Key: attributePrefix + name, Value: h.Value})
+		}
+	}
 	slices.SortStableFunc(m.Headers, func(a, b broker.Header) int { return cmp.Compare(headerRank(a), headerRank(b)) })
 	return m, nil
 }

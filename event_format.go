@@ -31,7 +31,9 @@ type format struct {
 
 	cloudEvents bool
 	binding     cloudevents.Binding
-	isJSON      bool // the values have the default encoding
+	// repeatsAttributes is set if some SDKs for the broker read the attributes only with attributePrefix.
+	repeatsAttributes bool
+	isJSON            bool // the values have the default encoding
 }
 
 // message returns the message that publishes e. It doesn't change the headers of e.

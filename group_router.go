@@ -55,7 +55,7 @@ func (g *group) newRouterLocked(s *Service) *router {
 
 	// With the longest timeout of the group, these handlers don't change the length of its leases.
 	builtIn := func(apply applyFunc) *engine.Handler {
-		return &engine.Handler{Apply: apply, MaxAttempts: s.defaults.maxAttempts, Backoff: s.defaults.backoff, Timeout: timeout}
+		return &engine.Handler{Apply: apply, Unmetered: true, MaxAttempts: s.defaults.maxAttempts, Backoff: s.defaults.backoff, Timeout: timeout}
 	}
 	r.unhandled = builtIn(s.applying(g.entity, g.name, r.format, refuseUnhandled))
 	if g.settings.ignoreOtherTypes {

@@ -76,11 +76,12 @@ func NewTopic[T any](s *Service, name string, options ...TopicOption) *Topic[T] 
 	}
 	value := reflect.TypeFor[T]()
 	t.format = &format{
-		topic:       name,
-		eventType:   t.settings.eventType,
-		cloudEvents: t.settings.cloudEvents,
-		binding:     cloudevents.BindingFor(s.config.Broker),
-		isJSON:      !t.settings.hasCodec && value != reflect.TypeFor[[]byte](),
+		topic:             name,
+		eventType:         t.settings.eventType,
+		cloudEvents:       t.settings.cloudEvents,
+		binding:           cloudevents.BindingFor(s.config.Broker),
+		repeatsAttributes: s.link.profile.CloudEvents == "rabbitmq",
+		isJSON:            !t.settings.hasCodec && value != reflect.TypeFor[[]byte](),
 	}
 
 	entity := s.link.profile.entity(name, "", t.settings)

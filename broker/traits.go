@@ -26,7 +26,8 @@ type Traits struct {
 	//
 	// The default consists of Name or the scheme, the sorted hosts and the path.
 	Identity string
-	// CloudEvents names the broker's protocol binding: "amqp", "kafka" or "nats". Any other value
+	// CloudEvents names the broker's protocol binding: "amqp", "kafka" or "nats". "rabbitmq" is
+	// that of AMQP, to which a service adds the headers that SDKs for AMQP 0-9-1 read. Any other value
 	// selects the binding of Pub/Sub.
 	CloudEvents string
 

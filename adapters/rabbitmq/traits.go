@@ -14,7 +14,7 @@ func traits(u *url.URL) broker.Traits {
 	t := broker.Traits{
 		Name:        "rabbitmq",
 		Identity:    "rabbitmq://" + urltext.SortedHosts(u.Host, 5671, 5672) + "/" + url.PathEscape(vhost),
-		CloudEvents: "amqp",
+		CloudEvents: "rabbitmq",
 		Limits:      broker.Limits{Body: 16 << 20, Headers: 16 << 10},
 		Parameters:  map[string]string{"ordered-window": "256"},
 		DeadLetters: true,

@@ -28,7 +28,7 @@ func BindingFor(nameOrURL string) Binding {
 		return Kafka
 	case "nats":
 		return NATS
-	case "amqp":
+	case "amqp", "rabbitmq":
 		return AMQP
 	}
 	return PubSub

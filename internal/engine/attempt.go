@@ -35,7 +35,7 @@ func (g *Group) attempt(wait context.Context, w *worker, row *failed.Row) (outco
 	} else {
 		outcome, err = w.transact(wait, c)
 	}
-	if c.runs > 0 {
+	if c.runs > 0 && !c.Unmetered {
 		w.hasCall = false
 	}
 

@@ -51,11 +51,12 @@ func (g *Group) HandleDelivery(ctx context.Context, d *broker.Delivery) error {
 		return g.storeResult(ctx, row, failed.Result{})
 	}
 	began := time.Now()
-	if suspect := g.mayHaveCrashed(d); suspect || g.handlerOf(&row.Message).External {
+	h := g.handlerOf(&row.Message)
+	if suspect := g.mayHaveCrashed(d); suspect || h.External {
 		return g.storeAndAttempt(ctx, row, began, suspect)
 	}
 
-	w := worker{lane: g.first}
+	w := worker{lane: g.first, isUnmetered: h.Unmetered}
 	if err := w.acquire(ctx); err != nil {
 		w.release()
 		return g.leaveInBroker(ctx, err)
@@ -91,10 +92,11 @@ func (g *Group) mayHaveCrashed(d *broker.Delivery) bool {
 // storeAndAttempt stores a message. If it is no copy and its key is free, it also makes the first
 // attempt. The key's next delivery waits for that attempt, and then needs no row.
 func (g *Group) storeAndAttempt(ctx context.Context, row *failed.Row, began time.Time, suspect bool) error {
-	w := worker{lane: g.first}
+	h := g.handlerOf(&row.Message)
+	w := worker{lane: g.first, isUnmetered: h.Unmetered}
 	defer w.release()
 	// Only the lease protects a call, so the call must begin at once. A limit could outlast the lease.
-	if g.handlerOf(&row.Message).External || g.IsLimited() {
+	if h.External || g.IsLimited() {
 		if err := w.acquire(ctx); err != nil {
 			return g.leaveInBroker(ctx, err)
 		}

@@ -78,7 +78,7 @@ type Group struct {
 	progress    progress
 	idCheck     *dedup.IDCheck
 	// These limit the warnings about suspect IDs and about late events.
-	idWarnings, lateWarnings reminder
+	idWarnings, lateWarnings warning.Reminder
 	counters                 counters
 }
 

@@ -14,7 +14,9 @@ type Handler struct {
 	// number of the event's failures.
 	Apply func(ctx context.Context, tx *sql.Tx, m broker.Message, attempt int) error
 	// External means that Apply gets no transaction.
-	External    bool
+	External bool
+	// Unmetered means that Apply uses nothing that [Settings].RateLimit protects.
+	Unmetered   bool
 	MaxAttempts int
 	Backoff     broker.Backoff
 	Timeout     time.Duration

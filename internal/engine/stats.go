@@ -3,7 +3,6 @@ package engine
 import (
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -55,29 +54,12 @@ func (g *Group) Stats() dedup.Stats {
 	return s
 }
 
-// reminder limits a repeated warning to one a minute.
-type reminder struct {
-	mu   sync.Mutex
-	last time.Time
-}
-
-// isDue reports whether the caller may warn now.
-func (r *reminder) isDue() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if time.Since(r.last) < time.Minute {
-		return false
-	}
-	r.last = time.Now()
-	return true
-}
-
 // warnIfLate warns of a delivery whose marker may have expired. Any message may be a repeat if the
 // broker doesn't count deliveries, or if it keeps a log, which a recreated group reads again.
 func (g *Group) warnIfLate(d *broker.Delivery) {
 	isFirst := d.Attempt.Number <= 1 && d.Attempt.Trust != broker.None && d.Position.Offset == 0
 	window := g.e.DB.Window()
-	if isFirst || d.Time.IsZero() || time.Since(d.Time) <= window || !g.lateWarnings.isDue() {
+	if isFirst || d.Time.IsZero() || time.Since(d.Time) <= window || !g.lateWarnings.IsDue() {
 		return
 	}
 	g.report(d.ID, fmt.Errorf("%s: event %q may be a redelivery, and is %s old; IDs are remembered only for %s, so it may take effect twice; raise Store.Window above the broker's retention",
@@ -96,7 +78,7 @@ func (g *Group) checkID(m *broker.Message) {
 	}
 
 	g.counters.suspectIDs.Add(1)
-	if g.idWarnings.isDue() {
+	if g.idWarnings.IsDue() {
 		g.report(m.ID, errors.New(problem))
 	}
 }

@@ -17,6 +17,8 @@ type worker struct {
 	isHeld  bool // it is among the lane's workers
 	hasSlot bool
 	hasCall bool // the rate allows a call, which has not been made yet
+	// isUnmetered is set if the worker runs only a handler that needs no call of the rate.
+	isUnmetered bool
 }
 
 // acquire waits until the worker may run a handler. It returns the cause of ctx if that ends first.
@@ -38,7 +40,7 @@ func (w *worker) acquire(ctx context.Context) error {
 		}
 		w.hasSlot = true
 	}
-	if g.rate != nil && !w.hasCall {
+	if g.rate != nil && !w.hasCall && !w.isUnmetered {
 		if err := g.awaitRate(ctx); err != nil {
 			return err
 		}
