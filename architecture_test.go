@@ -48,7 +48,7 @@ func list(t *testing.T, args ...string) []listed {
 // below it, and "external" is any other module. The compiler keeps an adapter out of
 // another adapter's internal packages.
 var rules = []struct{ packages, imports string }{
-	{".", "broker/... dedup dedup/otel internal/console internal/engine internal/failed internal/sleep internal/kept internal/pgxhook internal/roster internal/sqlstore internal/urltext internal/warning external"},
+	{".", "broker/... dedup dedup/otel internal/console internal/engine internal/failed internal/find internal/sleep internal/kept internal/pgxhook internal/roster internal/sqlstore internal/urltext internal/warning external"},
 	{"oncelinepgx", ". broker dedup/postgres internal/pgxhook internal/sqlstore external"},
 	{"broker/boundary", ""},
 	{"broker", "internal/handover internal/receiveloop internal/urltext"},
@@ -87,7 +87,8 @@ var rules = []struct{ packages, imports string }{
 	{"pipeline/otel", "pipeline external"},
 	{"deadletter", "bridge broker internal/grace internal/redrive"},
 
-	{"internal/console", "broker deadletter dedup internal/failed internal/urltext"},
+	{"internal/console", "broker deadletter dedup internal/failed internal/find internal/urltext"},
+	{"internal/find", "internal/failed internal/kept internal/roster internal/sleep internal/warning"},
 	{"internal/dburl", "internal/urltext"},
 	{"internal/dburl/pgurl", "external"},
 	{"internal/input", "external"},

@@ -68,6 +68,7 @@ func (s *Service) Run(ctx context.Context) error {
 	r := &run{Service: s, setUps: make(chan struct{}, parallelSetUps)}
 	waitForEngine := s.engine.Start(ctx)
 	r.start(func() error { return r.runBroker(ctx) })
+	r.parts.Go(func() { s.finder().ReportUnhandled(ctx, s.report) })
 	r.parts.Wait()
 	waitForEngine()
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"go.opentelemetry.io/otel"
@@ -50,9 +51,13 @@ func (s *Service) registerMetrics(groups []*group) (unregister func(), err error
 	waiting, err2 := meter.Int64ObservableGauge("onceline.retry.messages", metric.WithUnit("{message}"),
 		metric.WithDescription("Number of stored messages that wait for their next attempt, or for an earlier message of their key."))
 	up, err3 := meter.Int64ObservableGauge("onceline.backlog.up", metric.WithDescription("1 if the last query for a backlog succeeded, otherwise 0."))
-	if err := errors.Join(err1, err2, err3); err != nil {
+	age, err4 := meter.Float64ObservableGauge("onceline.retry.oldest_age", metric.WithUnit("s"),
+		metric.WithDescription("Longest time for which a stored message has been due without an attempt, or blocked by an earlier message of its key."))
+	if err := errors.Join(err1, err2, err3, err4); err != nil {
 		return nil, err
 	}
+
+	var stored storedCounts
 	registration, err := meter.RegisterCallback(func(ctx context.Context, o metric.Observer) error {
 		for _, g := range groups {
 			select {
@@ -61,18 +66,20 @@ func (s *Service) registerMetrics(groups []*group) (unregister func(), err error
 				o.ObserveInt64(up, 0, groupAttributes(g.entity.Topic, g.name))
 			}
 		}
-		counts, err := s.countStored(ctx, groups)
+		counts, err := stored.get(ctx, s.table, groups)
 		if err != nil { // returning it would fail the export of all metrics
 			s.config.ErrorHook(fmt.Errorf("count the failed messages: %w", err))
 		}
 		for _, c := range counts {
 			group := groupAttributes(c.Topic, c.Group)
 			o.ObserveInt64(dead, c.Dead, group)
-			o.ObserveInt64(waiting, c.Retrying, group, metric.WithAttributes(attribute.String("onceline.state", "retrying")))
-			o.ObserveInt64(waiting, c.Blocked, group, metric.WithAttributes(attribute.String("onceline.state", "blocked")))
+			o.ObserveInt64(waiting, c.Retrying, group, stateAttribute("retrying"))
+			o.ObserveInt64(waiting, c.Blocked, group, stateAttribute("blocked"))
+			o.ObserveFloat64(age, c.Overdue.Seconds(), group, stateAttribute("due"))
+			o.ObserveFloat64(age, c.BlockedFor.Seconds(), group, stateAttribute("blocked"))
 		}
 		return nil
-	}, dead, waiting, up)
+	}, dead, waiting, up, age)
 	return func() { s.report(registration.Unregister()) }, err
 }
 
@@ -80,20 +87,54 @@ func groupAttributes(topic, group string) metric.MeasurementOption {
 	return metric.WithAttributes(attribute.String("messaging.destination.name", topic), attribute.String("onceline.group", group))
 }
 
-// countStored returns the counts of the table by consumer, with zeros for groups without rows.
-func (s *Service) countStored(ctx context.Context, groups []*group) (map[string]failed.GroupCount, error) {
+func stateAttribute(state string) metric.MeasurementOption {
+	return metric.WithAttributes(attribute.String("onceline.state", state))
+}
+
+// Counting takes a time in proportion to the stored events. A count of more than manyRows is therefore
+// reused for countReuse times its duration.
+const (
+	manyRows   = 50_000
+	countReuse = 200
+	// maxCountAge is well below the periods in which the alerts look for growth.
+	maxCountAge = 2 * time.Minute
+)
+
+// storedCounts caches the counts of the table of failed messages.
+type storedCounts struct {
+	mu      sync.Mutex
+	counts  map[string]failed.GroupCount
+	expires time.Time
+}
+
+// get returns the counts by consumer, with zeros for groups without rows. The caller must not change them.
+func (c *storedCounts) get(ctx context.Context, table *failed.Table, groups []*group) (map[string]failed.GroupCount, error) {
 	ctx, cancel := context.WithTimeout(ctx, collectTimeout)
 	defer cancel()
-	stored, err := s.table.Counts(ctx)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Now().Before(c.expires) {
+		return c.counts, nil
+	}
+
+	began := time.Now()
+	stored, err := table.Counts(ctx)
 	if err != nil {
 		return nil, err
 	}
-	counts := map[string]failed.GroupCount{}
+	took := time.Since(began)
+
+	var rows int64
+	c.counts = map[string]failed.GroupCount{}
 	for _, g := range groups {
-		counts[g.Consumer()] = failed.GroupCount{Topic: g.entity.Topic, Group: g.name}
+		c.counts[g.Consumer()] = failed.GroupCount{Topic: g.entity.Topic, Group: g.name}
 	}
-	for _, c := range stored {
-		counts[failed.Consumer(c.Topic, c.Group)] = c
+	for _, count := range stored {
+		c.counts[failed.Consumer(count.Topic, count.Group)] = count
+		rows += count.Waiting() + count.Dead
 	}
-	return counts, nil
+	if rows > manyRows {
+		c.expires = began.Add(min(countReuse*took, maxCountAge))
+	}
+	return c.counts, nil
 }

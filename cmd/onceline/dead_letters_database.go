@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -21,10 +22,27 @@ const databaseModeHelp = `
 A service built on package onceline keeps its dead letters in its database. Give --database in
 place of --url and --dead-letter; --topic and --group then narrow the selection. No broker is
 needed, and listing has no side effects. A redrive gives each message a new series of attempts,
-only in the group that failed, and in the order of its key.`
+only in the group that failed, and in the order of its key.
+
+With --waiting, list, reasons, redrive and delete select the service's events that are retrying or
+blocked, instead of its dead letters. A redrive then makes them due now, and give-up makes them dead
+letters. --since and --before then compare the time of publishing. An event whose attempt is running
+is left alone, with exit code 1.`
+
+// waitingHelp has the paragraph about --waiting in the help of each command.
+var waitingHelp = map[string]string{
+	"list": `With --database and --waiting, list the events that are retrying or blocked. --json then adds state,
+running, due and waits_for, as in "onceline find".`,
+	"reasons": `With --waiting, count the events that are retrying or blocked. One that has not failed has a reason
+in parentheses.`,
+	"redrive": `With --database and --waiting, make retrying events due now. They keep their count of attempts, and
+a blocked event still waits for the earlier events of its key. A running event is left alone.`,
+	"delete": `With --database and --waiting, delete events that are retrying or blocked. The other events of their
+keys then continue in order. A running event is left alone, with exit code 1.`,
+}
 
 // databaseModeFlags are the flags that work with --database.
-var databaseModeFlags = slices.Concat(deadLetterFilters, []string{"database", "schema", "topic", "group", "limit", "json", "full", "dry-run", "all", "file", "encoding"})
+var databaseModeFlags = slices.Concat(deadLetterFilters, []string{"database", "schema", "topic", "group", "limit", "json", "full", "dry-run", "all", "file", "encoding", "waiting"})
 
 // addDatabaseMode extends the dead-letters commands to the table of a service.
 func addDatabaseMode(parent *cobra.Command) {
@@ -61,10 +79,42 @@ is not a service's; 3 the database is unreachable.`,
 		cmd.Example += fmt.Sprintf("\n  onceline dead-letters %s --database postgres://ops@db/shop --group billing --reason 'no customer *'", cmd.Name())
 	}
 	parent.Long += databaseModeHelp
-	parent.AddCommand(reasons, correct)
+	parent.AddCommand(reasons, correct, newGiveUp())
 	for _, cmd := range parent.Commands() {
+		if help, ok := waitingHelp[cmd.Name()]; ok {
+			cmd.Flags().Bool("waiting", false, "with --database, select the events that are retrying or blocked, instead of dead letters")
+			cmd.Long = strings.Replace(cmd.Long, "Exit codes:", help+"\n\nExit codes:", 1)
+		}
 		addDatabaseFlags(cmd)
 	}
+}
+
+func newGiveUp() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "give-up --database DATABASE (FILTER... | --all)",
+		Short: "Make waiting events in a service's database dead letters",
+		Long: `Make each selected event that is retrying or blocked a dead letter, which you can correct, redrive or
+delete later. The other events of its key then continue in order. In a group with HoldKey, they wait
+for the dead letter instead. Give a filter, or --all to select every waiting event.
+
+An event whose attempt is running is left alone. Repeat the command, or pause the group first.
+
+Exit codes: 0 every selected event is a dead letter; 1 an --id matched no waiting event, or an event
+is running; 2 a wrong command line, or the database is not a service's; 3 the database is unreachable,
+or the command was interrupted.`,
+		Example: `  onceline dead-letters give-up --database postgres://ops@db/shop --id order-17
+  onceline dead-letters give-up --database shop.db --group billing --reason 'no customer *' --dry-run`,
+		Args: cobra.NoArgs,
+	}
+	flags := cmd.Flags()
+	flags.StringArray("id", nil, "select the events with this `ID`; repeatable")
+	flags.String("reason", "", "select the events whose reason contains this `text`, or has it as its title in the console")
+	flags.String("since", "", "select the events that were published at or after this `time` (UTC unless it has a zone), or this long ago")
+	flags.String("before", "", "select the events that were published before this `time`, or this long ago")
+	flags.Bool("all", false, "select every waiting event")
+	flags.Bool("dry-run", false, "only list the events that would be given up")
+	flags.Bool("waiting", false, "has no effect, because give-up always selects waiting events")
+	return cmd
 }
 
 // addDatabaseFlags makes cmd work on a database, unless its command line names a broker.
@@ -73,7 +123,7 @@ func addDatabaseFlags(cmd *cobra.Command) {
 	flags, onBroker := cmd.Flags(), cmd.RunE
 	secretFlag(flags, &address, "database", database.OutboxEnv, "the database of a service built on package onceline: postgres://…, mysql://… or a SQLite file")
 	flags.StringVar(&schema, "schema", "", "PostgreSQL schema of the tables (default by search_path)")
-	added := []string{"database", "schema"}
+	added := []string{"database", "schema", "waiting"}
 	for _, name := range []string{"topic", "group"} {
 		usage := "with --database, select the messages of this " + name
 		if flag := flags.Lookup(name); flag != nil {
@@ -108,6 +158,7 @@ func parseDatabaseMode(cmd *cobra.Command) (s inspect.Stored, err error) {
 		Reason: text("reason"), File: text("file"), Encoding: text("encoding"),
 		JSON: isSet("json"), Full: isSet("full"), DryRun: isSet("dry-run"),
 		Stdin: cmd.InOrStdin(), Stdout: cmd.OutOrStdout(), Stderr: cmd.ErrOrStderr()}
+	s.Scope.Waiting = isSet("waiting") || cmd.Name() == "give-up"
 	s.Limit, _ = flags.GetInt64("limit")
 	if flags.Changed("id") {
 		s.IDs = flags.Lookup("id").Value.(pflag.SliceValue).GetSlice()
@@ -132,6 +183,8 @@ func parseDatabaseMode(cmd *cobra.Command) (s inspect.Stored, err error) {
 		err = errors.New("a dead letter in a database can't move to another topic, so --topic and --source-topic must be equal")
 	case cmd.Name() == "delete" && isSet("all") == slices.ContainsFunc(deadLetterFilters, flags.Changed):
 		err = errors.New("give either a filter (--id, --reason, --source-topic, --since, --before) or --all")
+	case cmd.Name() == "give-up" && isSet("all") == slices.ContainsFunc(deadLetterFilters, flags.Changed):
+		err = errors.New("give either a filter (--id, --reason, --since, --before) or --all")
 	case cmd.Name() == "correct" && (s.Scope.Topic == "" || s.Scope.Group == "" || s.File == ""):
 		err = errors.New("correct needs --topic, --group and --file")
 	}

@@ -26,6 +26,8 @@ With --dead-letter, also print the number of dead letters. stats receives no mes
 
 A figure that the broker can't give is "unknown", and an approximate one begins with "about".
 If the number in flight is unknown, "waiting" includes those messages, except on RabbitMQ queues.
+A service's retrying and blocked events are not in the broker; "onceline dead-letters reasons
+--waiting" counts them.
 
 --json prints an object on one line, with time, waiting, in_flight, oldest_age_seconds and, with
 --dead-letter, dead_letters. An unknown figure is null, and the array "approximate" names the

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/onceline/onceline/dedup"
@@ -278,8 +279,10 @@ func (a *advance) lease(s *Step, h head) {
 
 // finished returns the assignments that remove a row's content. The rest outlives the inbox's
 // marker, which may have expired while the message was stored.
-func (b *builder) finished() string {
-	return "state = " + sqlFinished + ", due = " + b.after(b.t.db.Window()) + ", token = -1, consumer = '', key_hash = NULL, " +
+func (b *builder) finished() string { return b.finishedWith(-1, b.t.db.Window()) }
+
+func (b *builder) finishedWith(token int64, lifetime time.Duration) string {
+	return "state = " + sqlFinished + ", due = " + b.after(lifetime) + ", token = " + strconv.FormatInt(token, 10) + ", consumer = '', key_hash = NULL, " +
 		"reason = '', last_error = '', id = '', ordering_key = '', headers = '', body = ''"
 }
 

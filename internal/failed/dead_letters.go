@@ -10,20 +10,30 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/dedup"
 )
 
 // Filter selects the dead letters that match all of its non-empty fields.
 type Filter struct {
+	// Waiting selects the messages that wait for an attempt or are in one, instead of dead letters.
+	Waiting bool
+
 	Topic, Group, ID string
 	// Reason matches the whole of a dead letter's Reason or Error.
 	Reason string
 	// Seqs selects the dead letters that have one of these values as their Seq.
 	Seqs []int64
+
+	// markers is like Seqs. On PostgreSQL, only dead letters have an index by Seq.
+	markers []dedup.Marker
 }
 
 // where returns the filter as a WHERE clause.
 func (f Filter) where() (clause string, args []any) {
 	clause = " WHERE state = " + sqlDead
+	if f.Waiting {
+		clause = " WHERE state IN (" + sqlScheduled + ", " + sqlBlocked + ") AND consumer <> ''"
+	}
 	add := func(condition string, values ...any) {
 		clause, args = clause+" AND "+condition, append(args, values...)
 	}
@@ -41,7 +51,7 @@ func (f Filter) where() (clause string, args []any) {
 		add("id = ?", []byte(f.ID))
 	}
 	if f.Reason != "" {
-		add("(reason = ? OR last_error = ?)", f.Reason, f.Reason)
+		add("("+shownReason+" = ? OR last_error = ?)", f.Reason, f.Reason)
 	}
 	if len(f.Seqs) > 0 {
 		add("seq IN (?" + strings.Repeat(", ?", len(f.Seqs)-1) + ")")
@@ -49,58 +59,140 @@ func (f Filter) where() (clause string, args []any) {
 			args = append(args, seq)
 		}
 	}
+	if len(f.markers) > 0 {
+		add("marker IN (" + join(len(f.markers), ", ", func(int) string { return "?" }) + ")")
+		for _, m := range f.markers {
+			args = append(args, m.Bytes[:])
+		}
+	}
 	return clause, args
 }
 
-// DeadLetter is a message whose last attempt has failed.
+// State is the state of a message in a group, as users see it.
+type State string
+
+// The values of State.
+const (
+	StateRetrying State = "retrying"
+	StateBlocked  State = "blocked"
+	StateDead     State = "dead"
+	StateDeleted  State = "deleted"
+	StateDone     State = "done"
+)
+
+// DeadLetter is a message whose last attempt has failed, or one that [Filter].Waiting has selected.
 type DeadLetter struct {
 	broker.Message
 	Topic, Group string
 	Reason       string // Error with "*" in place of IDs
 	Error        string
 	Attempts     int
-	FailedAt     time.Time
-	Seq          int64 // grows in the order in which messages were stored
+	FailedAt     time.Time // zero for a waiting message
+	Seq          int64     // grows in the order in which messages were stored
+	Marker       dedup.Marker
+	State        State
+	// Running is set while a replica has a lease for an attempt.
+	Running bool
+	// Due is the time of a retrying message's next attempt, or the end of its lease.
+	Due time.Time
+	// WaitsFor is the ID of the message that blocks a blocked one.
+	WaitsFor string
 
 	contentSize int64 // the bytes of the stored headers and body
 }
 
+// Cause returns the last error. For a waiting message that has none, it returns the Reason.
+func (d DeadLetter) Cause() string {
+	if d.Error == "" && d.State != StateDead {
+		return d.Reason
+	}
+	return d.Error
+}
+
 // AsBrokerMessage returns d in the form of a broker's dead letter, with its group as the source.
 func (d DeadLetter) AsBrokerMessage() *broker.DeadLetteredMessage {
-	return &broker.DeadLetteredMessage{Message: d.Message, Reason: d.Error, Source: d.Group, SourceTopic: d.Topic, Attempts: d.Attempts, FailedAt: d.FailedAt}
+	return &broker.DeadLetteredMessage{Message: d.Message, Reason: d.Cause(), Source: d.Group, SourceTopic: d.Topic, Attempts: d.Attempts, FailedAt: d.FailedAt}
 }
 
 // List returns up to limit dead letters whose Seq is above after, in the order of Seq. It holds all
 // their bodies in memory, so a listing uses [Table.Summaries] and [Table.WithContent].
 func (t *Table) List(ctx context.Context, f Filter, after int64, limit int) ([]DeadLetter, error) {
-	return t.listDead(ctx, f, after, limit, messageColumns)
+	return t.listPage(ctx, f, after, limit, messageColumns)
 }
 
 // Summaries is like [Table.List], but omits the headers and bodies.
 func (t *Table) Summaries(ctx context.Context, f Filter, after int64, limit int) ([]DeadLetter, error) {
-	return t.listDead(ctx, f, after, limit, "id, ordering_key, published, '', NULL")
+	return t.listPage(ctx, f, after, limit, summaryColumns)
 }
 
-// listDead implements List and Summaries. columns are the values of a [storedMessage].
-func (t *Table) listDead(ctx context.Context, f Filter, after int64, limit int, columns string) (letters []DeadLetter, err error) {
+// summaryColumns replaces [messageColumns] in a query that omits the content.
+const summaryColumns = "id, ordering_key, published, '', NULL"
+
+func (t *Table) listPage(ctx context.Context, f Filter, after int64, limit int, columns string) ([]DeadLetter, error) {
+	where, args := f.where()
+	return t.readMessages(ctx, columns, where+" AND seq > ? ORDER BY seq LIMIT ?", append(args, after, limit)...)
+}
+
+// readMessages returns the rows that a clause selects. columns are the values of a [storedMessage].
+func (t *Table) readMessages(ctx context.Context, columns, clause string, args ...any) (letters []DeadLetter, err error) {
 	var (
-		d        DeadLetter
+		row      DeadLetter
 		m        storedMessage
 		consumer string
+		state    int
+		token    int64
 		due      int64
+		waitsFor []byte
 	)
-	into := append([]any{&d.Seq, &consumer, &d.Reason, &d.Error, &d.Attempts, &due, &d.contentSize}, m.fields()...)
-	where, args := f.where()
-	query := "SELECT seq, consumer, reason, last_error, attempts, due, length(headers) + length(body), " + columns +
-		" FROM {table}" + where + " AND seq > ? ORDER BY seq LIMIT ?"
+	into := []any{&row.Seq, markerColumn{&row.Marker}, &consumer, &state, &token, &row.Reason, &row.Error, &row.Attempts, &due, &row.Running, &waitsFor, &row.contentSize}
+	// A hold has the ID of its dead letter.
+	blocker := "SELECT h.id FROM {table} h WHERE h.key_hash = f.key_hash AND h.state = " + sqlScheduled + " ORDER BY h.seq LIMIT 1"
+	query := "SELECT seq, marker, consumer, state, token, " + shownReason + ", last_error, attempts, due, starts > 0 AND due > {now}, " +
+		"CASE WHEN state = " + sqlBlocked + " THEN (" + blocker + ") END, length(headers) + length(body), " + columns + " FROM {table} f" + clause
 
-	err = t.store.Query(ctx, t.db.SQL, into, func() {
+	err = t.store.Query(ctx, t.db.SQL, append(into, m.fields()...), func() {
+		d := row
 		d.Topic, d.Group, _ = strings.Cut(consumer, "/")
 		d.Message = m.message()
-		d.FailedAt = time.UnixMicro(due)
+		switch {
+		case token == deletedToken:
+			d = DeadLetter{Marker: d.Marker, State: StateDeleted}
+		case consumer == Applied:
+			d = DeadLetter{Marker: d.Marker, State: StateDone}
+		case state == scheduled:
+			d.State = StateRetrying
+			d.Due = time.UnixMicro(due)
+		case state == blocked:
+			d.State = StateBlocked
+			d.WaitsFor = string(waitsFor)
+		default:
+			d.State = StateDead
+			d.FailedAt = time.UnixMicro(due)
+		}
 		letters = append(letters, d)
-	}, query, append(args, after, limit)...)
+	}, query, args...)
 	return letters, err
+}
+
+// Pages returns the summaries that f selects, oldest first, in pages that are not empty. No query is
+// open while the loop's body runs. An error ends the sequence.
+func (t *Table) Pages(ctx context.Context, f Filter) iter.Seq2[[]DeadLetter, error] {
+	if f.Waiting {
+		return t.waitingPages(ctx, f)
+	}
+	return func(yield func([]DeadLetter, error) bool) {
+		for after := int64(0); ; {
+			page, err := t.Summaries(ctx, f, after, batchSize)
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			if len(page) == 0 || !yield(page, nil) || len(page) < batchSize {
+				return
+			}
+			after = page[batchSize-1].Seq
+		}
+	}
 }
 
 // maxContentBytes limits the headers and bodies that one query of [Table.WithContent] reads. A larger
@@ -113,9 +205,9 @@ const maxContentBytes = 1 << 20
 func (t *Table) WithContent(ctx context.Context, summaries []DeadLetter) iter.Seq2[DeadLetter, error] {
 	return func(yield func(DeadLetter, error) bool) {
 		for rest := summaries; len(rest) > 0; {
-			seqs := seqsOfOneQuery(rest)
-			rest = rest[len(seqs):]
-			letters, err := t.List(ctx, Filter{Seqs: seqs}, 0, len(seqs))
+			f := Filter{Waiting: rest[0].State != StateDead, markers: markersOfOneQuery(rest)}
+			rest = rest[len(f.markers):]
+			letters, err := t.List(ctx, f, 0, len(f.markers))
 			if err != nil {
 				yield(DeadLetter{}, err)
 				return
@@ -129,17 +221,17 @@ func (t *Table) WithContent(ctx context.Context, summaries []DeadLetter) iter.Se
 	}
 }
 
-// seqsOfOneQuery returns the Seq of the first summary, and of the next ones that fit into maxContentBytes.
-func seqsOfOneQuery(summaries []DeadLetter) (seqs []int64) {
+// markersOfOneQuery returns the markers of the first summary, and of the next ones that fit into maxContentBytes.
+func markersOfOneQuery(summaries []DeadLetter) (markers []dedup.Marker) {
 	var size int64
 	for _, d := range summaries {
 		size += d.contentSize
-		if size > maxContentBytes && len(seqs) > 0 {
+		if size > maxContentBytes && len(markers) > 0 {
 			break
 		}
-		seqs = append(seqs, d.Seq)
+		markers = append(markers, d.Marker)
 	}
-	return seqs
+	return markers
 }
 
 // ReasonCount is the number of a group's dead letters that have one reason.
@@ -159,27 +251,7 @@ func (t *Table) Reasons(ctx context.Context, f Filter) (counts []ReasonCount, er
 	err = t.store.Query(ctx, t.db.SQL, []any{&consumer, &c.Reason, &c.Count}, func() {
 		c.Topic, c.Group, _ = strings.Cut(consumer, "/")
 		counts = append(counts, c)
-	}, "SELECT consumer, reason, count(*) FROM {table}"+where+" GROUP BY consumer, reason ORDER BY 3 DESC, 1, 2 LIMIT ?", append(args, MaxReasons)...)
-	return counts, err
-}
-
-// GroupCount is the number of a group's stored messages.
-type GroupCount struct {
-	Topic, Group string
-	Retrying     int64 // they wait for their next attempt, or are in it
-	Blocked      int64 // they wait for an earlier message of their key
-	Dead         int64
-}
-
-// Counts returns the counts of each group that has stored messages, sorted by name.
-func (t *Table) Counts(ctx context.Context) (counts []GroupCount, err error) {
-	var c GroupCount
-	var consumer string
-	err = t.store.Query(ctx, t.db.SQL, []any{&consumer, &c.Retrying, &c.Blocked, &c.Dead}, func() {
-		c.Topic, c.Group, _ = strings.Cut(consumer, "/")
-		counts = append(counts, c)
-	}, "SELECT consumer, count(CASE state WHEN "+sqlScheduled+" THEN 1 END), count(CASE state WHEN "+sqlBlocked+" THEN 1 END), count(CASE state WHEN "+sqlDead+" THEN 1 END) "+
-		"FROM {table} WHERE consumer > '' GROUP BY consumer ORDER BY consumer")
+	}, "SELECT consumer, "+shownReason+", count(*) FROM {table}"+where+" GROUP BY 1, 2 ORDER BY 3 DESC, 1, 2 LIMIT ?", append(args, MaxReasons)...)
 	return counts, err
 }
 
@@ -223,7 +295,20 @@ func (t *Table) Retry(ctx context.Context, f Filter, progress func(done int)) (i
 
 // Delete deletes dead letters. Its arguments and results are those of [Table.Retry].
 func (t *Table) Delete(ctx context.Context, f Filter, progress func(done int)) (int, error) {
-	return t.updateDead(ctx, f, progress, (*builder).finished)
+	lifetime := t.deletedLifetime(ctx)
+	return t.updateDead(ctx, f, progress, func(b *builder) string { return b.finishedWith(deletedToken, lifetime) })
+}
+
+// deletedToken marks a finished row whose message has not taken effect. A lease's token is never negative.
+const deletedToken = -2
+
+// deletedLifetime returns how long a deleted message's row is kept. If the row expired before the
+// inbox's marker, the message would seem to be done. Markers expire by the longest window in use.
+func (t *Table) deletedLifetime(ctx context.Context) time.Duration {
+	var seconds int64
+	// An operator's role may have no permission on that table. seconds then stays zero.
+	_, _ = t.store.Sibling("onceline_window").QueryRow(ctx, t.db.SQL, []any{&seconds}, "SELECT coalesce(max(seconds), 0) FROM {table}")
+	return max(t.db.Window(), time.Duration(seconds)*time.Second)
 }
 
 // updateDead applies assignments to the dead letters that f selects, oldest first and in short

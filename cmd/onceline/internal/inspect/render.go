@@ -26,34 +26,40 @@ func shortLine(s string) string {
 	return fmt.Sprintf("%s… (%s bytes in all)", cli.OneLine(s[:end]), cli.Thousands(int64(len(s))))
 }
 
+// field is a line of [render]. It is left out if its value is empty.
+type field struct{ name, value string }
+
 // render formats a message for people. Each value takes one line, so that a message's content
 // can't imitate another field or message.
-func render(m *broker.DeadLetteredMessage, full bool) (out []byte) {
+func render(m *broker.DeadLetteredMessage, full bool, more ...field) (out []byte) {
 	show := shortLine
 	if full {
 		show = cli.OneLine
 	}
-	field := func(name, value string) {
+	add := func(name, value string) {
 		if value != "" {
 			out = fmt.Appendf(out, "%-9s %s\n", name+":", show(value))
 		}
 	}
-	field("id", cmp.Or(m.ID, "(none)"))
-	field("reason", cmp.Or(m.Reason, "(not recorded)"))
-	field("topic", m.SourceTopic)
-	field("source", m.Source)
+	add("id", cmp.Or(m.ID, "(none)"))
+	add("reason", cmp.Or(m.Reason, "(not recorded)"))
+	add("topic", m.SourceTopic)
+	add("source", m.Source)
+	for _, f := range more {
+		add(f.name, f.value)
+	}
 	if !m.FailedAt.IsZero() {
-		field("failed", fmt.Sprintf("%s (%s ago)", formatTime(m.FailedAt), formatAge(max(time.Since(m.FailedAt), 0))))
+		add("failed", fmt.Sprintf("%s (%s ago)", formatTime(m.FailedAt), formatAge(max(time.Since(m.FailedAt), 0))))
 	}
 	if m.Attempts > 0 {
-		field("attempts", fmt.Sprint(m.Attempts))
+		add("attempts", fmt.Sprint(m.Attempts))
 	}
-	field("key", m.Key)
+	add("key", m.Key)
 	for _, h := range m.Headers {
 		if h.Key != driver.HeaderReason && h.Key != driver.HeaderSource && h.Key != driver.HeaderAttempts {
-			field("header", h.Key+"="+h.Value)
+			add("header", h.Key+"="+h.Value)
 		}
 	}
-	field("body", string(m.Body))
+	add("body", string(m.Body))
 	return append(out, '\n')
 }

@@ -21,12 +21,9 @@ import (
 	"github.com/onceline/onceline/internal/failed"
 )
 
-// storedPageSize is the number of dead letters that one query reads.
-const storedPageSize = 100
-
 // Stored holds the flags of "onceline dead-letters --database".
 type Stored struct {
-	Scope         failed.Filter // the topic and the group
+	Scope         failed.Filter // the topic, the group and Waiting
 	IDs           []string
 	Reason        string
 	Since, Before time.Time
@@ -51,6 +48,10 @@ func (s Stored) Run(ctx context.Context, table *failed.Table, command string) er
 	case "correct":
 		return s.correct(ctx, table)
 	}
+	if s.Scope.Waiting {
+		return s.changeWaiting(ctx, table, command)
+	}
+
 	change, past := table.Retry, "scheduled a retry of"
 	if command == "delete" {
 		change, past = table.Delete, "deleted"
@@ -63,7 +64,7 @@ func (s Stored) Run(ctx context.Context, table *failed.Table, command string) er
 		for _, d := range page {
 			seqs = append(seqs, d.Seq)
 			if s.DryRun {
-				fmt.Fprintf(s.Stdout, "%s %s in %s/%s: %s\n", past, shortLine(d.ID), d.Topic, d.Group, shortLine(d.Error))
+				s.printPlan(past, d)
 			}
 		}
 		if s.DryRun {
@@ -76,63 +77,126 @@ func (s Stored) Run(ctx context.Context, table *failed.Table, command string) er
 	})
 }
 
+// printPlan prints the line of a dry run for one message.
+func (s Stored) printPlan(verb string, d failed.DeadLetter) {
+	cause := shortLine(d.Cause())
+	if d.Running {
+		cause += " (left alone if its attempt is still running)"
+	}
+	fmt.Fprintf(s.Stdout, "%s %s in %s/%s: %s\n", verb, shortLine(d.ID), d.Topic, d.Group, cause)
+}
+
 func (s Stored) selects(d failed.DeadLetter, hasTitle func(reason string) bool) bool {
-	return (len(s.IDs) == 0 || slices.Contains(s.IDs, d.ID)) && !d.FailedAt.Before(s.Since) && (s.Before.IsZero() || d.FailedAt.Before(s.Before)) &&
+	return (len(s.IDs) == 0 || slices.Contains(s.IDs, d.ID)) && s.isInPeriod(d) &&
 		(strings.Contains(d.Error, s.Reason) || strings.Contains(d.Reason, s.Reason) || cli.OneLine(d.Reason) == s.Reason || hasTitle(d.Reason))
 }
 
-// scan passes the selected dead letters to apply, oldest first, without their content, and in pages
-// that are not empty. apply returns how many it has processed. scan prints their total to totals,
-// after the verb past.
-func (s Stored) scan(ctx context.Context, table *failed.Table, totals io.Writer, past string, apply func([]failed.DeadLetter) (int, error)) (err error) {
+// isInPeriod applies --since and --before. A waiting message has no time of failure, so its time of
+// publishing counts. If that is unknown, it is in no period.
+func (s Stored) isInPeriod(d failed.DeadLetter) bool {
+	at := d.FailedAt
+	if s.Scope.Waiting {
+		at = d.Time
+	}
+	return !at.Before(s.Since) && (s.Before.IsZero() || !at.IsZero() && at.Before(s.Before))
+}
+
+// selection is the result of [Stored.selectPages].
+type selection struct {
+	count     int64
+	unmatched []string // the values of --id that matched no message
+	limited   bool     // more messages match than --limit allows
+}
+
+// selectPages passes the selected messages to visit, oldest first, without their content, and in pages
+// that are not empty.
+func (s Stored) selectPages(ctx context.Context, table *failed.Table, visit func([]failed.DeadLetter) error) (selection, error) {
 	if len(s.IDs) == 1 {
 		s.Scope.ID = s.IDs[0]
 	}
 	hasTitle := console.TitleMatcher(s.Reason)
-	var done atomic.Int64
-	var selected, after int64
-	unmatched, limited := slices.Clone(s.IDs), false
-	stopProgress := showProgress(s.Stderr, func() string { return past + " " + formatMessageCount(done.Load()) + " so far" })
-	for more := true; more && !limited && err == nil; {
-		var page, chosen []failed.DeadLetter
-		page, err = table.Summaries(ctx, s.Scope, after, storedPageSize)
-		for _, d := range page {
-			after = d.Seq
-			if !s.selects(d, hasTitle) {
-				continue
-			}
-			if limited = s.Limit > 0 && selected == s.Limit; limited {
-				break
-			}
-			chosen, selected = append(chosen, d), selected+1
-			unmatched = slices.DeleteFunc(unmatched, func(id string) bool { return id == d.ID })
+	found := selection{unmatched: slices.Clone(s.IDs)}
+
+	for page, err := range table.Pages(ctx, s.Scope) {
+		if err != nil {
+			return found, err
 		}
-		more = len(page) == storedPageSize
-		if err == nil && len(chosen) > 0 {
-			var n int
-			n, err = apply(chosen)
-			done.Add(int64(n))
+
+		page = slices.DeleteFunc(page, func(d failed.DeadLetter) bool { return !s.selects(d, hasTitle) })
+		if room := s.Limit - found.count; s.Limit > 0 && int64(len(page)) > room {
+			page = page[:room]
+			found.limited = true
+		}
+		found.count += int64(len(page))
+		found.unmatched = slices.DeleteFunc(found.unmatched, func(id string) bool {
+			return slices.ContainsFunc(page, func(d failed.DeadLetter) bool { return d.ID == id })
+		})
+
+		if len(page) > 0 {
+			err = visit(page)
+		}
+		if err != nil || found.limited {
+			return found, err
 		}
 	}
+	return found, nil
+}
+
+// scan passes the pages of [Stored.selectPages] to apply, which returns how many messages it has
+// processed. scan prints their total to totals, after the verb past.
+func (s Stored) scan(ctx context.Context, table *failed.Table, totals io.Writer, past string, apply func([]failed.DeadLetter) (int, error)) error {
+	var done atomic.Int64
+	stopProgress := showProgress(s.Stderr, func() string { return past + " " + formatMessageCount(done.Load()) + " so far" })
+	found, err := s.selectPages(ctx, table, func(page []failed.DeadLetter) error {
+		n, err := apply(page)
+		done.Add(int64(n))
+		return err
+	})
 	stopProgress()
+
 	if !s.JSON && (err == nil || done.Load() > 0) {
 		fmt.Fprintln(totals, past, formatMessageCount(done.Load()))
 	}
-	if gone := selected - done.Load(); gone > 0 && err == nil {
+	if err != nil {
+		return cli.Failed(err)
+	}
+	if gone := found.count - done.Load(); gone > 0 && !s.Scope.Waiting {
 		cli.Warn(s.Stderr, "another operator has retried or deleted %s of the selection", formatMessageCount(gone))
 	}
+	return s.conclude(found)
+}
+
+// conclude reports a selection that is cut off or empty, and returns the command's error.
+func (s Stored) conclude(found selection) error {
+	reasons := "onceline dead-letters reasons"
+	if s.Scope.Waiting {
+		reasons += " --waiting"
+	}
+
 	switch {
-	case err != nil:
-		return cli.Failed(err)
-	case limited:
+	case found.limited:
 		fmt.Fprintf(s.Stderr, "onceline: stopped at --limit %d; more messages match\n", s.Limit)
-	case len(unmatched) > 0:
-		fmt.Fprintf(s.Stderr, "onceline: --id %s matched no message\n", cli.OneLine(cli.Join(unmatched)))
+	case len(found.unmatched) > 0:
+		fmt.Fprintf(s.Stderr, "onceline: --id %s matched no message\n", cli.OneLine(cli.Join(found.unmatched)))
+		fmt.Fprintln(s.Stderr, "'onceline find --id ID' shows whether it is waiting, a dead letter or done.")
 		return cli.ExitCode(report.ExitDifference)
-	case selected == 0 && s.Reason+s.Scope.Topic+s.Scope.Group != "":
-		cli.Warn(s.Stderr, "no message matches; 'onceline dead-letters reasons' lists the topics, groups and reasons")
+	case found.count == 0 && s.Reason+s.Scope.Topic+s.Scope.Group != "":
+		cli.Warn(s.Stderr, "no message matches; '%s' lists the topics, groups and reasons", reasons)
 	}
 	return nil
+}
+
+// format returns a message as the flags request it.
+func (s Stored) format(d failed.DeadLetter) ([]byte, error) {
+	switch {
+	case s.JSON && s.Scope.Waiting:
+		return marshalWaiting(d)
+	case s.JSON:
+		return messages.MarshalDeadLetter(d.AsBrokerMessage())
+	case s.Scope.Waiting:
+		return renderWaiting(d, s.Full), nil
+	}
+	return render(d.AsBrokerMessage(), s.Full), nil
 }
 
 func (s Stored) print(letters iter.Seq2[failed.DeadLetter, error]) (printed int, _ error) {
@@ -140,10 +204,8 @@ func (s Stored) print(letters iter.Seq2[failed.DeadLetter, error]) (printed int,
 		if err != nil {
 			return printed, err
 		}
-		var text []byte
-		if !s.JSON {
-			text = render(d.AsBrokerMessage(), s.Full)
-		} else if text, err = messages.MarshalDeadLetter(d.AsBrokerMessage()); err != nil {
+		text, err := s.format(d)
+		if err != nil {
 			return printed, err
 		}
 		if _, err := s.Stdout.Write(cli.EscapeControls(text)); err != nil {
