@@ -15,6 +15,7 @@ import (
 
 	"github.com/onceline/onceline"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/oncelinepgx"
 )
 
@@ -255,7 +256,9 @@ func TestPgxGoroutineThatOutlivesItsHandlerFailsTheAttempt(t *testing.T) {
 		return nil
 	})
 	goroutines.Wait()
-	wantError(t, "the attempt", err, errRefused)
+	if !errors.Is(err, errRefused) && !errors.Is(err, dedup.ErrInFlight) { // the closed session may not have ended yet
+		t.Errorf("the attempt: %v", err)
+	}
 	equal(t, "effects", y.applied(""))
 }
 

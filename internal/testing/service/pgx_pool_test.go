@@ -275,7 +275,8 @@ func TestPgxPoolFollowsAFailover(t *testing.T) {
 		stale = append(stale, conn)
 	}
 	setReadOnly("off")
-	for _, conn := range stale {
+	defer stale[0].Release()
+	for _, conn := range stale[1:] {
 		conn.Release()
 	}
 	if _, err := r.pool.Exec(t.Context(), "DELETE FROM effects"); err == nil || !strings.Contains(err.Error(), "read-only") {
@@ -284,6 +285,7 @@ func TestPgxPoolFollowsAFailover(t *testing.T) {
 
 	y.run(r.Service)
 	y.awaitRows(1, "effects")
+	stale[0].Release() // the service has never seen this one
 	for range 3 { // all but the connection that the service needs
 		tx, err := r.pool.Begin(t.Context())
 		check(t, err)
