@@ -224,7 +224,7 @@ func (s *Service) release() (err error) {
 	if s.db == nil {
 		return err
 	}
-	if s.config.DB == nil {
+	if s.config.DB == nil || s.table != nil && s.table.Store().OwnsDB {
 		return errors.Join(err, s.db.Close())
 	}
 	if statements, ok := s.db.SQLStore.(io.Closer); ok {

@@ -16,17 +16,8 @@ import (
 	"github.com/onceline/onceline/internal/sqlstore"
 )
 
-// extensible is a *SQL, or a type that embeds one.
-type extensible interface {
-	dedup.SQLStore
-	base() *SQL
-}
-
-func (s *SQL) base() *SQL { return s }
-
-// extend returns the part of a store that only package onceline uses.
-func extend(ctx context.Context, store extensible) (sqlstore.Extension, error) {
-	s := store.base()
+// extend returns the part of s that only package onceline uses.
+func extend(ctx context.Context, s *SQL) (sqlstore.Extension, error) {
 	if err := s.ensureSchema(ctx); err != nil {
 		return sqlstore.Extension{}, err
 	}
@@ -35,6 +26,7 @@ func extend(ctx context.Context, store extensible) (sqlstore.Extension, error) {
 		x.Lend = s.lend
 	}
 	if s.connector != nil {
+		x.OwnsDB = s.connector.shared
 		x.StartPipelining = func() {
 			var setUp []sqlstore.Statement
 			for statement := range strings.SplitSeq("begin isolation level read committed"+s.o.settings(), "; ") {

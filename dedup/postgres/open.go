@@ -87,12 +87,13 @@ func (s *SQL) useConnector(c *connector) {
 }
 
 // openGivenPool is openPool for a *sql.DB that the service was given.
-func openGivenPool(ctx context.Context, db *sql.DB, o dedup.OpenOptions) (extensible, error) {
+func openGivenPool(ctx context.Context, db *sql.DB, o dedup.OpenOptions) (*SQL, error) {
 	s, err := openPool(ctx, db, o)
 	if err != nil {
 		return nil, err
 	}
-	return ownSharedDB(s), nil
+	s.ownSharedDB()
+	return s, nil
 }
 
 // openPool returns the store in db, and migrates it unless o.NoMigrate is set.

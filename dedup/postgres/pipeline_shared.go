@@ -52,24 +52,16 @@ type sharedDriver struct {
 	owned     atomic.Bool // a store owns the *sql.DB
 }
 
-// sharedStore is a store that owns a *sql.DB from [openSharedDB].
-type sharedStore struct{ *SQL }
-
-// Close is called by the service. It leaves the application's pool open.
-func (s sharedStore) Close() error { return s.db.Close() }
-
 // ownSharedDB makes s the owner of its *sql.DB, if that is from [openSharedDB] and has no owner.
-func ownSharedDB(s *SQL) extensible {
+func (s *SQL) ownSharedDB() {
 	d, ok := s.db.Driver().(*sharedDriver)
 	if !ok {
-		return s
+		return
 	}
 	wasOwned := d.owned.Swap(true)
-	if wasOwned {
-		return s
+	if !wasOwned {
+		s.useConnector(d.connector)
 	}
-	s.useConnector(d.connector)
-	return sharedStore{s}
 }
 
 // usesPgx reports whether the driver of db is pgx itself, and not a wrapper.

@@ -18,5 +18,5 @@ var (
 
 // OpenDB returns a *sql.DB that takes its connections from pool, which is a *pgxpool.Pool. If
 // maxConns is positive, it takes no more than that. The first store that is opened in the *sql.DB
-// owns it, and closes it. The pool stays open. Package dedup/postgres sets the function.
+// owns it. Closing it leaves the pool open. Package dedup/postgres sets the function.
 var OpenDB func(pool any, maxConns int) *sql.DB

@@ -26,6 +26,9 @@ type Extension struct {
 	// StartPipelining makes the store's transactions pipelined from now on. It is nil
 	// unless the store has opened a PostgreSQL pool itself, or package oncelinepgx has.
 	StartPipelining func()
+	// OwnsDB is true if package oncelinepgx has opened the *sql.DB for this store. The service closes
+	// it, although it was passed as Config.DB.
+	OwnsDB bool
 	// Lend lends the *pgx.Conn of one of the store's transactions. The transaction can't commit until
 	// the loan has ended. It is nil unless the pool's driver is pgx.
 	Lend func(ctx context.Context, tx *sql.Tx) (Loan, error)

@@ -286,7 +286,7 @@ func TestPgxPoolFollowsAFailover(t *testing.T) {
 	y.run(r.Service)
 	y.awaitRows(1, "effects")
 	stale[0].Release() // the service has never seen this one
-	for range 3 { // all but the connection that the service needs
+	for range 3 {      // all but the connection that the service needs
 		tx, err := r.pool.Begin(t.Context())
 		check(t, err)
 		defer tx.Rollback(t.Context())
@@ -310,4 +310,18 @@ func TestPgxServiceContinuesAfterItsSessionsHaveEnded(t *testing.T) {
 	y.run(r.Service)
 	y.awaitRows(3, "effects")
 	equal(t, "dead letters", []int{y.count(deadRows)}, 0)
+}
+
+// Nothing wakes the relay after the application's commit. Without its frequent check for new rows,
+// an event would wait for up to a second.
+func TestPgxRelayChecksForTheApplicationsEvents(t *testing.T) {
+	const checkText = "min(CASE WHEN state = 0 AND due IS NULL THEN seq END)"
+	y := newSystem(t, "postgres")
+	wire := y.tap()
+	r := y.openPgx()
+	oncelinepgx.Handle(r.orders, "billing", y.applyEvent)
+	y.run(r.Service)
+	r.publish("a")
+	y.awaitRows(1, "effects")
+	y.await("the relay's checks", func() bool { return len(wire.roundTrips(checkText)) >= 10 })
 }
