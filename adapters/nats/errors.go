@@ -156,6 +156,7 @@ func neverSent(err error) bool {
 
 // pubAck is JetStream's response to a publish.
 type pubAck struct {
+	Stream    string              `json:"stream"`
 	Seq       uint64              `json:"seq"`
 	Duplicate bool                `json:"duplicate"`
 	Error     *jetstream.APIError `json:"error"`

@@ -47,6 +47,7 @@ func newPartitioned(first *receiver, n int) *partitionedReceiver {
 		if i > 0 {
 			r = first.c.newReceiver(first.Monitor, first.stream, partitionConsumer(first.consumer, i), first.stated)
 			r.rtt, r.source = first.rtt, first.source
+			r.drops = first.drops
 			r.settings.Store(first.settings.Load())
 			r.watchDenials()
 		}
@@ -86,6 +87,7 @@ func (p *partitionedReceiver) Pull(ctx context.Context, _ int, out *driver.Batch
 // call finishPull on it. The partition is nil after the timeout or if there is
 // an error.
 func (p *partitionedReceiver) nextReady(ctx context.Context, timeout <-chan time.Time) (*partition, error) {
+	p.drops.start()
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}

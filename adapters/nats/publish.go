@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
+	"sync/atomic"
 	"time"
 
 	natsgo "github.com/nats-io/nats.go"
@@ -35,6 +35,11 @@ type publisher struct {
 	partitions int
 	closing    chan struct{}
 
+	// exclusive is set if the stream had only the topic's own subjects when it was looked up.
+	exclusive bool
+	// shared is set if the stream is known to have other topics.
+	shared atomic.Bool
+
 	// The number and size of the messages that await an acknowledgement, and the
 	// calls that wait for the in-flight limit. c.mux.mu guards these fields,
 	// because it is already held when replies are counted.
@@ -63,6 +68,8 @@ func (c *conn) OpenPublisher(ctx context.Context, topic string, o broker.Publish
 		return nil, wrapError(ctx, err, "open publisher %s: look up its stream", topic)
 	}
 	p := &publisher{c: c, topic: topic, stream: cfg.Name, partitions: topicPartitions(cfg, topic), closing: make(chan struct{})}
+	p.exclusive = cfg.Name != "" && areSubjectsOf(topic, cfg.Subjects)
+	p.shared.Store(!isTopicStream(cfg, topic))
 	p.limits = broker.Limits{
 		Body:    max(0, int(c.nc.MaxPayload())-headerRoom-deadLetterRoom),
 		Headers: maxUserHeaders,
@@ -75,9 +82,14 @@ func (c *conn) OpenPublisher(ctx context.Context, topic string, o broker.Publish
 	return p, nil
 }
 
-// encode returns the NATS form of m, or ErrTooLarge.
-func (p *publisher) encode(m *broker.Message) (*natsgo.Msg, error) {
+// encode returns the NATS form of m, or ErrTooLarge. If scoped is set, the dedup ID includes the topic.
+func (p *publisher) encode(m *broker.Message, scoped bool) (*natsgo.Msg, error) {
 	msg := encode(m, subjectOf(m, p.topic, p.partitions))
+	if scoped {
+		field, _ := driver.DedupID(topicScoped(m, p.topic), broker.MaxID, driver.Printable)
+		msg.Header.Set(headerMsgID, field)
+		msg.Header.Set(driver.HeaderID, driver.Escape(m.ID))
+	}
 	if m.NotBefore.After(time.Now()) {
 		makeSchedule(msg, m, p.topic)
 	}
@@ -109,18 +121,30 @@ type publishCall struct {
 	noResponders bool // some message had no responder; guarded by mux.mu while the exchange is open
 	open         int  // messages that are reserved and have no reply yet
 	openSize     int
+	scoped       bool   // the dedup IDs include the topic
+	duplicateIn  string // the stream that reported a duplicate; guarded like noResponders
 }
 
-// Publish sends each message once. It never uses the SDK's retry on "no responders"
-// (NATS-F-13). Retries are left to broker.Retry, which takes the dedup window into account.
+// Publish repeats a message only if the stream knows its ID from another topic. It never uses the
+// SDK's retry on "no responders" (NATS-F-13). Retries are left to broker.Retry, which takes the
+// dedup window into account.
 func (p *publisher) Publish(ctx context.Context, msgs []broker.Message, receipts []broker.Receipt) {
+	if p.shared.Load() {
+		p.publishInWaves(ctx, msgs, receipts)
+	} else {
+		p.publishChecked(ctx, msgs, receipts)
+	}
+}
+
+// publish sends msgs and sets their receipts. If one is Duplicate, it returns the stream's name.
+func (p *publisher) publish(ctx context.Context, msgs []broker.Message, receipts []broker.Receipt, scoped bool) (duplicateIn string) {
 	l := p.c.link.Load()
 	if l == nil {
 		why := p.c.disconnectCause(errLinkDown)
 		p.refuse(msgs, receipts, kindOf(why), why)
-		return
+		return ""
 	}
-	s := &publishCall{p: p, msgs: msgs, receipts: receipts}
+	s := &publishCall{p: p, msgs: msgs, receipts: receipts, scoped: scoped}
 	p.c.mux.start(&s.exchange, s)
 	err := s.send(ctx, l)
 	if err == nil || errors.Is(err, natsgo.ErrPermissionViolation) {
@@ -130,6 +154,7 @@ func (p *publisher) Publish(ctx context.Context, msgs []broker.Message, receipts
 	if s.noResponders {
 		s.classifyNoResponders(ctx)
 	}
+	return s.duplicateIn
 }
 
 // send passes all messages to the SDK, within the in-flight limit. s.sent counts the
@@ -159,7 +184,7 @@ func (s *publishCall) send(ctx context.Context, l *link) error {
 // Refused receipt and the batch continues.
 func (s *publishCall) sendOne(i int) error {
 	p, m := s.p, &s.msgs[i]
-	msg, err := p.encode(m)
+	msg, err := p.encode(m, s.scoped)
 	if err == nil {
 		msg.Reply = p.c.mux.replySubject(&s.exchange, i)
 		switch sdk := p.c.nc.PublishMsg(msg); {
@@ -274,9 +299,7 @@ func (s *publishCall) handleReplyLocked(i int, m *natsgo.Msg) bool {
 	return true
 }
 
-func (s *publishCall) sendsTo(subject string) bool {
-	return subject == s.p.topic || strings.HasPrefix(subject, schedulePrefix(s.p.topic)) || strings.HasPrefix(subject, partitionPrefix(s.p.topic))
-}
+func (s *publishCall) sendsTo(subject string) bool { return isSubjectOf(s.p.topic, subject) }
 
 // setReceiptLocked sets the receipt r from the server's reply m.
 func (s *publishCall) setReceiptLocked(r *broker.Receipt, msg *broker.Message, m *natsgo.Msg) {
@@ -294,6 +317,7 @@ func (s *publishCall) setReceiptLocked(r *broker.Receipt, msg *broker.Message, m
 		*r = errorReceipt(a.Error, msg.ID, s.p.topic)
 	case a.Duplicate:
 		*r = broker.Receipt{Verdict: broker.Duplicate, Position: at}
+		s.duplicateIn = a.Stream
 	default:
 		*r = broker.Receipt{Verdict: broker.Stored, Position: at}
 	}

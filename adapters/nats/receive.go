@@ -65,6 +65,7 @@ type receiver struct {
 
 	unsettled unsettled
 	ackLimit  ackLimit
+	drops     *dropWatch // shared by the receivers of a subscription's partitions
 	// freed is signalled when a settle allows the partition to deliver its next
 	// message. It is nil without partitions.
 	freed chan struct{}
@@ -141,6 +142,7 @@ func (c *conn) OpenReceiver(ctx context.Context, subscription string, o broker.R
 		return nil, err
 	}
 	r.rtt = time.Since(begin)
+	r.drops.open(ctx)
 	r.watchDenials()
 	if n := r.settings.Load().partitions; n > 1 {
 		return newPartitioned(r, n), nil
@@ -155,6 +157,7 @@ func (c *conn) newReceiver(m *driver.Monitor, stream, consumer string, stated br
 	r.timer = time.NewTimer(time.Hour)
 	r.timer.Stop()
 	r.ackLimit.quietSince = time.Now()
+	r.drops = &dropWatch{r: r}
 	r.link, r.source = c.link.Load(), r.name()
 	return r
 }
@@ -184,6 +187,7 @@ func (r *receiver) Receive(ctx context.Context, most int, out *driver.Batch) err
 		return broker.Errorf(broker.ErrClosed, nil, "receive from %s", r.name())
 	}
 	defer r.leaveReceive()
+	r.drops.start()
 	defer func() { r.watchIdle(out.Len() > 0 || errors.Is(ctx.Err(), context.DeadlineExceeded)) }()
 	if err := r.pending; err != nil {
 		r.pending = nil

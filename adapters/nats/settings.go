@@ -30,6 +30,7 @@ type settings struct {
 	deadLetter    string        // subject
 	topic         string        // empty if unknown
 	partitions    int           // number of partitions with their own consumer
+	filters       []string      // subjects of which every new message is delivered
 	assumed       bool          // the lookup was denied, so these are the caller's settings or defaults
 
 	// limitsBytes is set if pulls may have a byte limit. Some servers before 2.11 mishandle a
@@ -99,6 +100,9 @@ func settingsOf(cfg jetstream.ConsumerConfig, stated broker.Entity) *settings {
 	}
 	if cfg.MaxRequestMaxBytes > 0 {
 		s.pullBytes = min(maxPullBytes, cfg.MaxRequestMaxBytes)
+	}
+	if cfg.DeliverPolicy == jetstream.DeliverAllPolicy || cfg.DeliverPolicy == jetstream.DeliverNewPolicy {
+		s.filters = filtersOf(cfg)
 	}
 	s.topic = cmp.Or(cfg.Metadata[metaTopic], stated.Topic)
 	s.deadLetter = cmp.Or(cfg.Metadata[metaDeadLetter], stated.DeadLetter)

@@ -119,7 +119,7 @@ func (p *txnPublisher) addToBatchLocked(x *transaction, m *broker.Message) error
 	case len(x.batch) >= maxBatch:
 		return broker.Errorf(broker.ErrTooLarge, nil, "publish %q to %s: the transaction already has %d messages, the limit of an atomic batch", m.ID, p.topic, maxBatch)
 	}
-	msg, err := p.encode(m)
+	msg, err := p.encode(m, false)
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,160 @@
+package nats
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/nats-io/nats-server/v2/server"
+	natsgo "github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	at "github.com/onceline/onceline/adapters/internal/adaptertest"
+	"github.com/onceline/onceline/broker"
+)
+
+// sharedStream is a stream that an operator has created for the subjects below one prefix.
+type sharedStream struct {
+	jetstream.Stream
+	orders, invoices broker.Entity
+}
+
+func newSharedStream(t *testing.T, c broker.Conn, cfg jetstream.StreamConfig) sharedStream {
+	t.Helper()
+	prefix := fmt.Sprintf("shop%d", names.Add(1))
+	cfg.Name, cfg.Subjects = prefix+"-all", []string{prefix + ".>"}
+	s, err := connOf(t, c).js.CreateStream(guard(t), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return sharedStream{s, broker.Entity{Topic: prefix + ".orders", Group: "billing"}, broker.Entity{Topic: prefix + ".invoices", Group: "mail"}}
+}
+
+func streamState(t *testing.T, s jetstream.Stream) jetstream.StreamState {
+	t.Helper()
+	info, err := s.Info(guard(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return info.State
+}
+
+func wantVerdict(t *testing.T, p broker.Publisher, id string, want broker.Verdict) {
+	t.Helper()
+	if got := at.Publish(t, p, at.Message(id))[0].Verdict; got != want {
+		t.Fatalf("the verdict of %s is %v, want %v", id, got, want)
+	}
+}
+
+func TestTopicsOfAStreamHaveTheirOwnIDs(t *testing.T) {
+	t.Parallel()
+	for _, retention := range []jetstream.RetentionPolicy{jetstream.LimitsPolicy, jetstream.WorkQueuePolicy, jetstream.InterestPolicy} {
+		t.Run(retention.String(), func(t *testing.T) {
+			t.Parallel()
+			c := dialShared(t)
+			s := newSharedStream(t, c, jetstream.StreamConfig{Retention: retention})
+			at.Ensure(t, c, s.orders)
+			at.Ensure(t, c, s.invoices)
+			orders, invoices := at.OpenPublisher(t, c, s.orders.Topic), at.OpenPublisher(t, c, s.invoices.Topic)
+
+			wantVerdict(t, orders, "a", broker.Stored)
+			wantVerdict(t, orders, "a", broker.Duplicate)
+			at.Ack(t, *at.ReceiveOne(t, at.Subscribe(t, c, s.orders)))
+			if retention != jetstream.LimitsPolicy {
+				at.Eventually(t, "the ack removes the order", func() bool { return streamState(t, s).Msgs == 0 })
+			}
+
+			wantVerdict(t, invoices, "a", broker.Stored)
+			wantVerdict(t, at.OpenPublisher(t, dialShared(t), s.invoices.Topic), "a", broker.Duplicate)
+			if d := at.ReceiveOne(t, at.Subscribe(t, c, s.invoices)); d.ID != "a" || d.Copy != "" {
+				t.Errorf("the invoice has ID %q and Copy %q", d.ID, d.Copy)
+			}
+			if n := streamState(t, s).LastSeq; n != 2 {
+				t.Errorf("the stream stored %d messages, want 2", n)
+			}
+		})
+	}
+}
+
+// Earlier releases send the plain ID, and take any Duplicate as delivery.
+func TestFirstSendToASharedStreamHasThePlainID(t *testing.T) {
+	t.Parallel()
+	c := dialShared(t)
+	s := newSharedStream(t, c, jetstream.StreamConfig{})
+	p := at.OpenPublisher(t, c, s.orders.Topic)
+	sendPlain := func(id string) bool {
+		ack, err := connOf(t, c).js.PublishMsg(guard(t), natsgo.NewMsg(s.orders.Topic), jetstream.WithMsgID(id))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return ack.Duplicate
+	}
+
+	wantVerdict(t, p, "new-first", broker.Stored)
+	if !sendPlain("new-first") {
+		t.Error("the plain ID is not a duplicate")
+	}
+	sendPlain("old-first")
+	wantVerdict(t, p, "old-first", broker.Duplicate)
+}
+
+func TestResendToASharedStreamKeepsTheOrderOfItsKey(t *testing.T) {
+	t.Parallel()
+	c := dialShared(t)
+	s := newSharedStream(t, c, jetstream.StreamConfig{})
+	at.Ensure(t, c, s.invoices)
+	at.Publish(t, at.OpenPublisher(t, c, s.orders.Topic), at.Message("a"), at.Message("c"))
+
+	want := at.Keyed("k", "a", "b", "c", "d")
+	at.Publish(t, at.OpenPublisher(t, c, s.invoices.Topic), want...)
+	for i, d := range at.Receive(t, at.Subscribe(t, c, s.invoices), len(want)) {
+		if d.ID != want[i].ID {
+			t.Errorf("message %d is %s, want %s", i, d.ID, want[i].ID)
+		}
+	}
+}
+
+func TestTopicBelowAnotherHasItsOwnIDs(t *testing.T) {
+	t.Parallel()
+	c, e, parent, _ := ends(t)
+	paid := broker.Entity{Topic: e.Topic + ".paid", Group: "mail"}
+	at.Ensure(t, c, paid)
+
+	wantVerdict(t, parent, "a", broker.Stored)
+	wantVerdict(t, at.OpenPublisher(t, c, paid.Topic), "a", broker.Stored)
+}
+
+func TestWorkQueueWithOneTopicInUseRemembersAckedIDs(t *testing.T) {
+	t.Parallel()
+	c := dialShared(t)
+	s := newSharedStream(t, c, jetstream.StreamConfig{Retention: jetstream.WorkQueuePolicy})
+	at.Ensure(t, c, s.orders)
+	p := at.OpenPublisher(t, c, s.orders.Topic)
+
+	wantVerdict(t, p, "a", broker.Stored)
+	at.Ack(t, *at.ReceiveOne(t, at.Subscribe(t, c, s.orders)))
+	at.Eventually(t, "the ack removes the order", func() bool { return streamState(t, s).Msgs == 0 })
+	wantVerdict(t, p, "a", broker.Duplicate)
+}
+
+func TestPublisherThatMayNotReadASharedStreamLosesNothing(t *testing.T) {
+	t.Parallel()
+	for _, denied := range []string{"$JS.API.STREAM.MSG.GET.>", "$JS.API.>"} {
+		t.Run(denied, func(t *testing.T) {
+			t.Parallel()
+			g := startGuarded(t)
+			c := dialTo(t, g.url(), quiet())
+			s := newSharedStream(t, c, jetstream.StreamConfig{})
+			warnings := at.WatchErrors(t, c)
+			g.permit(t, &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{denied}}})
+			orders, invoices := at.OpenPublisher(t, c, s.orders.Topic), at.OpenPublisher(t, c, s.invoices.Topic)
+
+			wantVerdict(t, orders, "a", broker.Stored)
+			if denied != "$JS.API.>" { // the stream's subject counts show that it has only orders
+				wantVerdict(t, orders, "a", broker.Duplicate)
+			}
+			wantVerdict(t, invoices, "a", broker.Stored)
+			wantVerdict(t, invoices, "a", broker.Duplicate)
+			warnings.Wait(t, natsgo.ErrPermissionViolation)
+		})
+	}
+}
