@@ -48,7 +48,7 @@ func list(t *testing.T, args ...string) []listed {
 // below it, and "external" is any other module. The compiler keeps an adapter out of
 // another adapter's internal packages.
 var rules = []struct{ packages, imports string }{
-	{".", "broker/... dedup dedup/otel internal/console internal/engine internal/failed internal/find internal/sleep internal/kept internal/pgxhook internal/roster internal/sqlstore internal/urltext internal/warning external"},
+	{".", "broker/... dedup dedup/otel internal/console internal/engine internal/failed internal/find internal/sleep internal/kept internal/pgxhook internal/roster internal/sqlstore internal/sqltable internal/urltext internal/warning external"},
 	{"oncelinepgx", ". broker dedup/postgres internal/pgxhook internal/sqlstore external"},
 	{"broker/boundary", ""},
 	{"broker", "internal/handover internal/receiveloop internal/urltext"},
@@ -88,7 +88,7 @@ var rules = []struct{ packages, imports string }{
 	{"deadletter", "bridge broker internal/grace internal/redrive"},
 
 	{"internal/console", "broker deadletter dedup internal/failed internal/find internal/urltext"},
-	{"internal/find", "internal/failed internal/kept internal/roster internal/sleep internal/warning"},
+	{"internal/find", "internal/failed internal/kept internal/roster internal/sleep internal/sqltable internal/warning"},
 	{"internal/dburl", "internal/urltext"},
 	{"internal/dburl/pgurl", "external"},
 	{"internal/input", "external"},
@@ -97,7 +97,8 @@ var rules = []struct{ packages, imports string }{
 	{"internal/pgxhook", "internal/sqlstore"},
 	{"internal/engine", "broker broker/driver dedup internal/failed internal/origin internal/receiveloop internal/sleep internal/warning"},
 	{"internal/failed internal/kept internal/roster", "broker dedup internal/sleep internal/sqlstore internal/sqltable internal/warning"},
-	{"internal/sqltable", "dedup internal/sleep internal/sqlstore"},
+	{"internal/reconcile", "broker broker/cloudevents internal/failed internal/kept internal/roster"},
+	{"internal/sqltable", "broker dedup internal/sleep internal/sqlstore"},
 	{"internal/redrive internal/transfer", "broker"},
 	{"internal/grace internal/throttle", "internal/sleep"},
 	{"internal/chaos", "adapters/... broker/boundary internal/chaoshook internal/sleep localstack localstack/fault"},

@@ -45,7 +45,7 @@ func (t *Topic[T]) Publish(ctx context.Context, tx *sql.Tx, events ...Event[T]) 
 	if topics, ok := t.s.published.Load(tx); ok {
 		topics.(*sync.Map).Store(t.name, nil)
 	}
-	return t.shared.outbox.AddTx(ctx, tx, messages...)
+	return t.s.addMessages(ctx, tx, t.shared, messages)
 }
 
 // checkMessage adds to the checks of the outbox. Most brokers limit the size of the whole message,

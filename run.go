@@ -62,10 +62,14 @@ func (s *Service) Run(ctx context.Context) error {
 		if s.config.DB != nil { // otherwise dedup.Open maintains the store
 			expirers = append(expirers, s.db)
 		}
+		if s.kept != nil { // also after the option Keep was removed
+			expirers = append(expirers, s.kept)
+		}
 		defer dedup.StartMaintenance(s.config.Store.Maintenance, expirers...).Stop()
 	}
 
 	r := &run{Service: s, setUps: make(chan struct{}, parallelSetUps)}
+	r.startRecord(ctx)
 	waitForEngine := s.engine.Start(ctx)
 	r.start(func() error { return r.runBroker(ctx) })
 	r.parts.Go(func() { s.finder().ReportUnhandled(ctx, s.report) })

@@ -15,6 +15,8 @@ import (
 	"github.com/onceline/onceline/internal/console"
 	"github.com/onceline/onceline/internal/engine"
 	"github.com/onceline/onceline/internal/failed"
+	"github.com/onceline/onceline/internal/kept"
+	"github.com/onceline/onceline/internal/roster"
 	"github.com/onceline/onceline/internal/sqlstore"
 	"github.com/onceline/onceline/internal/urltext"
 	"github.com/onceline/onceline/internal/warning"
@@ -73,6 +75,10 @@ type Service struct {
 	telemetry *telemetry
 	relays    *dedup.Relays
 	engine    *engine.Engine
+	// If the role can't use their tables, roster and kept are nil, and the errors give the reason.
+	roster           *roster.Roster
+	kept             *kept.Table
+	noRoster, noKept error
 	// published maps each open *sql.Tx of the service to a *sync.Map of the topics that it has
 	// published to.
 	published sync.Map
@@ -153,6 +159,9 @@ func (s *Service) open(ctx context.Context) (err error) {
 		return err
 	}
 	s.report(s.table.Warning())
+	if err := s.openRecords(ctx); err != nil {
+		return err
+	}
 	s.table.StartPipelining()
 	s.engine = engine.New(engine.Options{DB: s.db, Table: s.table, Transact: s.InTx, Report: c.ErrorHook, Opened: began})
 	s.relays = dedup.NewRelays(s.db, publisherOpener{s}, dedup.RelayOptions{Linger: relayLinger, ErrorHook: s.report}, s.configureRelay)

@@ -36,6 +36,7 @@ type topic struct {
 	ensured  chan struct{} // closed when the topic and all its groups exist
 	groups   []*group      // fixed once Run is called
 	types    topicTypes
+	keep     atomic.Int64 // the duration of the option Keep, or zero
 }
 
 var (
@@ -118,7 +119,7 @@ func (s *Service) addTopicLocked(name string, entity broker.Entity, settings top
 	case shared.entity != entity || shared.noResend != settings.noResend:
 		return nil, invalidf("it is declared twice, with different options")
 	}
-	return shared, nil
+	return shared, s.addKeepLocked(shared, settings.keep)
 }
 
 // encode returns the message that publishes an event.

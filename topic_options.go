@@ -3,6 +3,7 @@ package onceline
 import (
 	"encoding/json"
 	"reflect"
+	"time"
 
 	"github.com/onceline/onceline/broker"
 )
@@ -17,6 +18,7 @@ type topicSettings struct {
 	unmarshal         func([]byte, any) error
 	adjust            func(*broker.Entity)
 
+	keep            time.Duration
 	eventType       string
 	cloudEvents     bool
 	idFrom, keyFrom func(*broker.Message) string

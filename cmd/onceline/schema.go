@@ -15,6 +15,8 @@ import (
 	"github.com/onceline/onceline/dedup/postgres"
 	"github.com/onceline/onceline/dedup/sqlite"
 	"github.com/onceline/onceline/internal/failed"
+	"github.com/onceline/onceline/internal/kept"
+	"github.com/onceline/onceline/internal/roster"
 	"github.com/onceline/onceline/internal/sqlstore"
 )
 
@@ -45,7 +47,7 @@ The service then needs no DDL permission, not even for maintenance.`,
 			steps, err := f.migrations(args[0], cmd.Flags().Changed("version"))
 			printMigrations(cmd.OutOrStdout(), steps)
 			if err == nil && f.service {
-				f.printServiceTable(cmd.OutOrStdout(), args[0])
+				f.printServiceTables(cmd.OutOrStdout(), args[0])
 			}
 			return err
 		},
@@ -54,7 +56,7 @@ The service then needs no DDL permission, not even for maintenance.`,
 	flags.StringVar(&f.schema, "schema", "", "PostgreSQL schema of the tables, which must exist (default public)")
 	flags.IntVar(&f.version, "version", 0, "print only this migration")
 	flags.IntVar(&f.after, "after", 0, "print the migrations that a database of this version lacks")
-	flags.BoolVar(&f.service, "service", false, "add the table of failed messages, which package onceline needs")
+	flags.BoolVar(&f.service, "service", false, "add the tables that package onceline needs")
 	cmd.MarkFlagsMutuallyExclusive("version", "after")
 	return cmd
 }
@@ -83,9 +85,9 @@ func (f *schemaFlags) migrations(database string, one bool) ([]dedup.Migration, 
 	return steps[f.after:], nil
 }
 
-// printServiceTable prints the table of package onceline. It has no migration number, because
+// printServiceTables prints the tables of package onceline. They have no migration number, because
 // earlier releases refuse a database whose version they don't know.
-func (f *schemaFlags) printServiceTable(w io.Writer, database string) {
+func (f *schemaFlags) printServiceTables(w io.Writer, database string) {
 	dialect, prefix := sqlstore.MySQL, ""
 	switch database {
 	case "postgres", "postgresql":
@@ -94,6 +96,8 @@ func (f *schemaFlags) printServiceTable(w io.Writer, database string) {
 		dialect = sqlstore.SQLite
 	}
 	fmt.Fprintf(w, "-- Onceline's table of failed messages, version 1\n\n%s", failed.Schema(dialect, prefix))
+	fmt.Fprintf(w, "\n-- Onceline's table of kept events, version 1\n\n%s", kept.Schema(dialect, prefix))
+	fmt.Fprintf(w, "\n-- Onceline's record of the running services, version 1\n\n%s", roster.Schema(dialect, prefix))
 }
 
 func printMigrations(w io.Writer, steps []dedup.Migration) {

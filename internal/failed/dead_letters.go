@@ -11,6 +11,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/internal/sqltable"
 )
 
 // Filter selects the dead letters that match all of its non-empty fields.
@@ -279,7 +280,7 @@ func (t *Table) Amend(ctx context.Context, topic, group, id string, change func(
 		if err != nil {
 			return err
 		}
-		_, err = t.store.Exec(ctx, tx, "UPDATE {table} SET body = ?, headers = ?, token = ? WHERE marker = ?", notNull(m.Body), encodeHeaders(m.Headers), rand.Int64(), marker)
+		_, err = t.store.Exec(ctx, tx, "UPDATE {table} SET body = ?, headers = ?, token = ? WHERE marker = ?", notNull(m.Body), sqltable.EncodeHeaders(m.Headers), rand.Int64(), marker)
 		return err
 	})
 }

@@ -7,13 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net/url"
 	"regexp"
 	"strings"
 	"time"
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/internal/sqltable"
 )
 
 // Row is a message in the table, or one that may be added to it.
@@ -137,7 +137,7 @@ func (s *storedMessage) fields() []any {
 }
 
 func (s *storedMessage) message() broker.Message {
-	m := broker.Message{ID: string(s.id), Key: string(s.key), Body: s.body, Headers: decodeHeaders(s.headers)}
+	m := broker.Message{ID: string(s.id), Key: string(s.key), Body: s.body, Headers: sqltable.DecodeHeaders(s.headers)}
 	if s.published != 0 {
 		m.Time = time.UnixMicro(s.published)
 	}
@@ -150,7 +150,7 @@ func messageValues(m *broker.Message) []any {
 	if !m.Time.IsZero() {
 		published = m.Time.UnixMicro()
 	}
-	return []any{[]byte(m.ID), []byte(m.Key), published, encodeHeaders(m.Headers), notNull(m.Body)}
+	return []any{[]byte(m.ID), []byte(m.Key), published, sqltable.EncodeHeaders(m.Headers), notNull(m.Body)}
 }
 
 // notNull replaces a nil slice, which drivers store as NULL.
@@ -159,28 +159,4 @@ func notNull(b []byte) []byte {
 		return []byte{}
 	}
 	return b
-}
-
-// encodeHeaders returns headers in the form of a URL query, in their order.
-func encodeHeaders(headers broker.Headers) string {
-	pairs := make([]string, len(headers))
-	for i, h := range headers {
-		pairs[i] = url.QueryEscape(h.Key) + "=" + url.QueryEscape(h.Value)
-	}
-	return strings.Join(pairs, "&")
-}
-
-func decodeHeaders(text string) (headers broker.Headers) {
-	unescape := func(s string) string {
-		if plain, err := url.QueryUnescape(s); err == nil {
-			return plain
-		}
-		return s // the row was edited by hand
-	}
-	for pair := range strings.SplitSeq(text, "&") {
-		if key, value, ok := strings.Cut(pair, "="); ok {
-			headers = append(headers, broker.Header{Key: unescape(key), Value: unescape(value)})
-		}
-	}
-	return headers
 }

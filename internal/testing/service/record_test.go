@@ -1,0 +1,82 @@
+package service
+
+import (
+	"database/sql"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/onceline/onceline"
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/internal/kept"
+	"github.com/onceline/onceline/internal/roster"
+)
+
+// openStore opens the system's database as a command does.
+func (y *system) openStore(window time.Duration) *dedup.DB {
+	db, err := dedup.Open(y.Context(), y.config.Database, dedup.OpenOptions{Window: window, NoMigrate: true, NoVerify: true, NoMaintenance: true, MaxConns: 3})
+	check(y.T, err)
+	y.Cleanup(func() { db.Close() })
+	return db
+}
+
+func TestRunRecordsItsTopicsAndGroups(t *testing.T) {
+	onEachStore(t, func(y *system) {
+		start := func(window time.Duration, options ...onceline.TopicOption) replica {
+			y.config.Store.Window = window
+			s := y.open()
+			orders := onceline.NewTopic[string](s, "orders", append(options, onceline.Ordered())...)
+			orders.Handle("billing", succeed, onceline.HoldKey())
+			return replica{s, orders, y.run(s)}
+		}
+		first := start(time.Hour, onceline.Keep(time.Hour), onceline.IDFrom(func(m *broker.Message) string { return m.ID }))
+		y.publish(first, "a-1", "a-1", "b")
+		y.awaitRows(2, "onceline_declared")
+		db := y.openStore(0)
+		record, err := roster.Open(y.Context(), db, false)
+		check(y.T, err)
+		before, err := record.Declared(y.Context())
+		check(y.T, err)
+		equal(y.T, "options", []roster.Options{before.Groups[0].Options}, roster.Options{Ordered: true, OwnIDs: true, HoldKey: true})
+
+		start(48 * time.Hour) // a deploy raises the window, and drops two options
+		y.awaitRows(1, "onceline_declared WHERE options = 'hold-key,ordered'")
+		after, err := record.Declared(y.Context())
+		check(y.T, err)
+		equal(y.T, "topics while the old replica runs", after.Topics, roster.Topic{Name: "orders", Keep: time.Hour})
+		g := after.Groups[0]
+		if g.FirstStart != before.Groups[0].FirstStart || g.Window != 48*time.Hour || time.Since(g.CompleteSince) > 70*time.Minute || !g.OwnIDsUntil.After(time.Now()) {
+			y.Errorf("the group after the deploy: %+v", g)
+		}
+
+		copies, err := kept.Open(y.Context(), db, false)
+		check(y.T, err)
+		found, err := copies.Lookup(y.Context(), "a-1")
+		if err != nil || len(found) != 1 || found[0].Topic != "orders" || found[0].Key != "a" || time.Since(found[0].Due).Abs() > 5*time.Minute {
+			y.Errorf("the kept event: %+v, %v", found, err)
+		}
+	})
+}
+
+func TestServiceWithoutTheNewTablesWarnsOnceAndRefusesKeep(t *testing.T) {
+	onEachStore(t, func(y *system) {
+		check(y.T, y.open().Close())
+		y.exec("DROP TABLE onceline_declared")
+		y.exec("DROP TABLE onceline_kept")
+		y.config.Store.NoMigrate = true
+
+		r := y.start(succeed)
+		y.publish(r, "a")
+		y.awaitRows(1, "effects")
+		r.stop()
+		if len(y.reports) != 1 || !strings.Contains(y.reports[0], "onceline_declared") || !strings.Contains(y.reports[0], "--service") {
+			y.Errorf("reports: %q", y.reports)
+		}
+
+		s := y.open()
+		orders := onceline.NewTopic[string](s, "orders", onceline.Keep(time.Hour))
+		wantInvalid(y.T, s.InTx(y.Context(), func(tx *sql.Tx) error { return orders.Publish(y.Context(), tx, event{ID: "b"}) }), "onceline_kept")
+		wantInvalid(y.T, s.Run(y.Context()), "--service")
+	})
+}
