@@ -1,0 +1,154 @@
+package service
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/onceline/onceline"
+	"github.com/onceline/onceline/broker"
+)
+
+// find describes each status of an event in a few words.
+func (y *system) find(s *onceline.Service, id string) (lines []string) {
+	y.Helper()
+	all, err := s.Find(y.Context(), id)
+	check(y.T, err)
+	for _, e := range all {
+		line := strings.TrimSuffix(e.Topic+"/"+e.Group, "/") + " " + string(e.State)
+		if e.ID != id {
+			line += " as " + e.ID
+		}
+		if e.WaitsFor != "" {
+			line += " behind " + e.WaitsFor
+		}
+		if e.Running {
+			line += " running"
+		}
+		if e.Paused {
+			line += " paused"
+		}
+		lines = append(lines, line)
+	}
+	return lines
+}
+
+func TestFindReportsTheStateInEachGroup(t *testing.T) {
+	onEachStore(t, func(y *system) {
+		s := y.open()
+		orders := onceline.NewTopic[string](s, "orders", onceline.Ordered())
+		orders.Handle("billing", func(_ context.Context, _ *sql.Tx, e event) error {
+			return map[string]error{"a-0": errRefused, "dead": broker.Poison(errRefused), "deleted": broker.Poison(errRefused), "dropped": errRefused}[e.ID]
+		}, hourlyRetries)
+		orders.Handle("shipping", func(ctx context.Context, tx *sql.Tx, e event) error { return y.apply(ctx, tx, e.ID) })
+		r := replica{s, orders, y.run(s)}
+		y.publish(r, "a-0", "a-1", "dead", "deleted", "dropped", "good")
+		y.awaitRows(6, "effects")
+		y.awaitRows(12, "onceline_marker")
+		y.awaitRows(0, "onceline_outbox")
+		y.awaitIdleRows(3)
+		y.awaitRows(2, deadRows)
+		y.change(s.DeadLetters().Delete, onceline.DeadLetterFilter{ID: "deleted"}, 1)
+		y.change(s.DeadLetters().Delete, onceline.DeadLetterFilter{ID: "dropped", Waiting: true}, 1)
+
+		for id, state := range map[string]string{"a-0": "retrying", "a-1": "blocked behind a-0", "dead": "dead", "deleted": "deleted", "dropped": "deleted", "good": "done"} {
+			equal(y.T, id, y.find(s, id), "orders/billing "+state, "orders/shipping done")
+		}
+		equal(y.T, "an unknown ID", y.find(s, "0"), "orders/billing unknown", "orders/shipping unknown")
+
+		all, err := s.Find(y.Context(), "a-0")
+		check(y.T, err)
+		if e := all[0]; e.Error != errRefused.Error() || e.Attempts != 1 || time.Until(e.Due) < 50*time.Minute {
+			y.Errorf("the retrying event: %+v", e)
+		}
+		if _, err := s.Find(y.Context(), ""); !errors.Is(err, broker.ErrInvalid) {
+			y.Errorf("an empty ID: %v", err)
+		}
+	})
+}
+
+func TestFindReportsAnEventInTheOutbox(t *testing.T) {
+	onEachStore(t, func(y *system) {
+		s := y.open() // it doesn't run, so nothing is sent
+		r := replica{Service: s, orders: onceline.NewTopic[string](s, "orders", onceline.Ordered())}
+		y.publish(r, "a-0", "a-1", "b-0")
+		later := time.Now().Add(time.Hour).Truncate(time.Second)
+		check(y.T, s.InTx(y.Context(), func(tx *sql.Tx) error { return r.orders.Publish(y.Context(), tx, event{ID: "late", NotBefore: later}) }))
+		y.exec("UPDATE onceline_outbox SET state = 2, attempts = 1, reason = 'too large' WHERE seq = 1")
+
+		equal(y.T, "a free key", y.find(s, "b-0"), "orders outbox")
+		equal(y.T, "behind a parked row", y.find(s, "a-1"), "orders outbox behind a-0")
+		equal(y.T, "an unknown ID", y.find(s, "other"), "orders unknown")
+		parked, err := s.Find(y.Context(), "a-0")
+		check(y.T, err)
+		equal(y.T, "the parked row", parked, onceline.EventStatus{Topic: "orders", ID: "a-0", State: onceline.StateOutbox, Error: "too large", Attempts: 1})
+		delayed, err := s.Find(y.Context(), "late")
+		check(y.T, err)
+		if !delayed[0].Due.Equal(later) {
+			y.Errorf("the delayed event is due at %s, want %s", delayed[0].Due, later)
+		}
+	})
+}
+
+func TestFindNeedsNoSourceForAStoredCloudEvent(t *testing.T) {
+	onEachStore(t, func(y *system) {
+		s := y.open()
+		orders := onceline.NewTopic[string](s, "orders", onceline.CloudEvents())
+		orders.Handle("billing", func(context.Context, *sql.Tx, event) error { return errRefused }, hourlyRetries)
+		y.run(s)
+		y.send("orders", broker.Message{ID: "of-the-broker", Headers: broker.Headers{{Key: broker.HeaderContentType, Value: "application/cloudevents+json"}},
+			Body: []byte(`{"specversion": "1.0", "source": "/till", "id": "pay-7", "type": "paid", "data": "text"}`)})
+		y.awaitIdleRows(1)
+
+		equal(y.T, "the whole ID", y.find(s, "/till pay-7"), "orders/billing retrying")
+		equal(y.T, "without the source", y.find(s, "pay-7"), "orders/billing retrying as /till pay-7")
+		equal(y.T, "a part of the ID", y.find(s, "7"), "orders/billing unknown")
+	})
+}
+
+func TestDeletedEventStaysDeletedWhileItsMarkerLasts(t *testing.T) {
+	inVirtualTime(t, func(y *system) {
+		y.config.Store.Window = 30 * time.Hour
+		r := y.start(failUntil(new(atomic.Bool)), onceline.MaxAttempts(1))
+		y.publish(r, "a-0")
+		y.awaitRows(1, deadRows)
+		r.stop()
+
+		y.config.Store.Window = time.Hour // as the command's window, it is shorter than the service's
+		operator := y.open()
+		y.change(operator.DeadLetters().Delete, onceline.DeadLetterFilter{All: true}, 1)
+		var due int64
+		check(y.T, y.db.QueryRow("SELECT due FROM onceline_failed").Scan(&due))
+		if left := time.Until(time.UnixMicro(due)); left < 29*time.Hour {
+			y.Errorf("the row expires in %s, before its marker", left)
+		}
+	})
+}
+
+func TestStoredEventsWithoutAHandlerAreReported(t *testing.T) {
+	inVirtualTime(t, func(y *system) {
+		const report = "orders/billing has stored events that have been due"
+		old := y.start(failUntil(new(atomic.Bool)))
+		y.publish(old, "a-0", "a-1")
+
+		other := y.open()
+		onceline.NewTopic[string](other, "orders", onceline.Ordered()).Handle("invoicing", succeed)
+		y.run(other)
+		time.Sleep(2 * time.Minute)
+		if y.reported(report) {
+			y.Fatal("a group is reported while a replica retries its events")
+		}
+
+		old.stop()
+		time.Sleep(5 * time.Minute)
+		y.mu.Lock()
+		defer y.mu.Unlock()
+		reports := slices.DeleteFunc(slices.Clone(y.reports), func(r string) bool { return !strings.Contains(r, report) })
+		equal(y.T, "reports", []int{len(reports)}, 1)
+	})
+}
