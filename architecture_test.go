@@ -48,17 +48,17 @@ func list(t *testing.T, args ...string) []listed {
 // below it, and "external" is any other module. The compiler keeps an adapter out of
 // another adapter's internal packages.
 var rules = []struct{ packages, imports string }{
-	{".", "broker/... dedup dedup/otel internal/console internal/engine internal/failed internal/find internal/sleep internal/kept internal/pgxhook internal/roster internal/sqlstore internal/sqltable internal/urltext internal/warning external"},
+	{".", "broker/... dedup dedup/otel internal/console internal/engine internal/entities internal/failed internal/find internal/receiveloop internal/sleep internal/kept internal/pgxhook internal/roster internal/sqlstore internal/sqltable internal/urltext internal/warning external"},
 	{"oncelinepgx", ". broker dedup/postgres internal/pgxhook internal/sqlstore external"},
 	{"broker/boundary", ""},
 	{"broker", "internal/handover internal/receiveloop internal/urltext"},
 	{"broker/otel", "broker internal/receiveloop external"},
-	{"broker/...", "broker broker/boundary internal/handover internal/origin internal/receiveloop internal/redrive internal/sleep internal/throttle internal/transfer"},
+	{"broker/...", "broker broker/boundary internal/entities internal/handover internal/origin internal/receiveloop internal/redrive internal/sleep internal/throttle internal/transfer"},
 	{"brokertest/...", "broker broker/boundary internal/bubbletest"},
 
-	{"adapters/internal/...", "broker/... adapters/internal/... internal/grace internal/redrive internal/sleep"},
+	{"adapters/internal/...", "broker/... adapters/internal/... internal/entities internal/grace internal/redrive internal/sleep"},
 	{"adapters/rabbitmq/internal/rabbittest", "broker adapters/internal/... adapters/rabbitmq/internal/config localstack/... internal/bubbletest external"},
-	{"adapters/...", "broker/... adapters/internal/... adapters/kafka/internal/... adapters/rabbitmq/internal/... localstack/servicebus/sqlfilter internal/filters/... internal/faultcount internal/origin internal/grace internal/redrive internal/sleep internal/throttle internal/transfer internal/urltext external"},
+	{"adapters/...", "broker/... adapters/internal/... adapters/kafka/internal/... adapters/rabbitmq/internal/... localstack/servicebus/sqlfilter internal/entities internal/filters/... internal/faultcount internal/origin internal/grace internal/redrive internal/sleep internal/throttle internal/transfer internal/urltext external"},
 
 	{"conformance/history", "internal/input"},
 	{"conformance/report", "broker/boundary conformance/history"},
@@ -99,7 +99,7 @@ var rules = []struct{ packages, imports string }{
 	{"internal/failed internal/kept internal/roster", "broker dedup internal/sleep internal/sqlstore internal/sqltable internal/warning"},
 	{"internal/reconcile", "broker broker/cloudevents internal/failed internal/kept internal/roster"},
 	{"internal/sqltable", "broker dedup internal/sleep internal/sqlstore"},
-	{"internal/redrive internal/transfer", "broker"},
+	{"internal/entities internal/redrive internal/transfer", "broker"},
 	{"internal/grace internal/throttle", "internal/sleep"},
 	{"internal/chaos", "adapters/... broker/boundary internal/chaoshook internal/sleep localstack localstack/fault"},
 	{"internal/testing/simulation", "broker broker/boundary dedup dedup/sqlite localstack/fault localstack/memnet internal/failed internal/sleep ."},

@@ -15,8 +15,9 @@ const maxDeliveries = 100
 // brokerProfile applies an adapter's traits to the service's URL and entities.
 type brokerProfile struct {
 	broker.Traits
-	scheme string // for the console and telemetry, which look up their own traits
-	url    string // with the default parameters
+	scheme string   // for the console and telemetry, which look up their own traits
+	url    string   // with the default parameters
+	added  []string // the names of those parameters
 }
 
 // profileOf returns the profile of a broker URL. Checking the URL is left to the adapter.
@@ -32,6 +33,7 @@ func profileOf(address string) brokerProfile {
 		parameters = slices.DeleteFunc(parameters, func(p string) bool { return p == name+"=" })
 		if !given.Has(name) {
 			parameters = append(parameters, name+"="+url.QueryEscape(p.Parameters[name]))
+			p.added = append(p.added, name)
 		}
 	}
 
@@ -45,7 +47,7 @@ func profileOf(address string) brokerProfile {
 // entity returns the entity of a group, or of the topic itself if group is empty. The broker stores
 // its settings, so a change can make Ensure refuse the entities that exist.
 func (p *brokerProfile) entity(topic, group string, s topicSettings) broker.Entity {
-	e := broker.Entity{Topic: topic, Group: group, FanOut: true, Ordered: s.ordered}
+	e := broker.Entity{Topic: topic, Group: group, FanOut: true, Ordered: s.ordered, DefaultParameters: strings.Join(p.added, ",")}
 	if group != "" && p.DeadLetters {
 		e.DeadLetter = topic + "." + group + ".dead"
 		e.MaxDeliveries = maxDeliveries

@@ -10,6 +10,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/internal/entities"
 	"github.com/onceline/onceline/internal/sleep"
 )
 
@@ -154,15 +155,17 @@ func (r *run) runBroker(ctx context.Context) error {
 		return err
 	}
 	conn, _ := r.link.current()
+	r.reportSetUpWarnings(ctx, conn)
 	for _, t := range r.topics {
 		r.start(func() error { return r.startTopic(ctx, conn, t) })
 	}
 	return r.runRelays(ctx)
 }
 
-// report passes err to the hook, unless it is part of normal operation.
+// report passes err to the hook, unless it is part of normal operation. It leaves the warnings of
+// Ensure, which every consumer gets, to reportSetUpWarnings.
 func (s *Service) report(err error) {
-	if err != nil && !errors.Is(err, dedup.ErrInFlight) && !errors.Is(err, errStopped) {
+	if err != nil && !errors.Is(err, dedup.ErrInFlight) && !errors.Is(err, errStopped) && !entities.IsMismatch(err) {
 		s.config.ErrorHook(err)
 	}
 }

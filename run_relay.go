@@ -58,5 +58,12 @@ func (o publisherOpener) OpenPublisher(ctx context.Context, name string, options
 	if err == nil && p.Limits().Body > 0 {
 		t.limits.Store(new(p.Limits()))
 	}
-	return p, err
+	if t.audience == nil {
+		return p, err
+	}
+	if err != nil {
+		t.audience.observe(err)
+		return nil, err
+	}
+	return audiencePublisher{p, t.audience}, nil
 }

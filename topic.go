@@ -33,6 +33,7 @@ type topic struct {
 	noResend bool
 	outbox   *dedup.Outbox[*sql.Tx]
 	limits   atomic.Pointer[broker.Limits]
+	audience *audience     // nil if the connection can't count groups; set before ensured is closed
 	ensured  chan struct{} // closed when the topic and all its groups exist
 	groups   []*group      // fixed once Run is called
 	types    topicTypes

@@ -10,6 +10,9 @@ type Admin interface {
 	// Ensure creates the parts of e that don't exist. It never ignores a setting. If the
 	// broker does not support a setting, the error is ErrUnsupported. If a setting differs
 	// from that of an existing entity, the error is ErrConflict and shows both values.
+	//
+	// If an existing entity lacks a setting of the connection's URL, Ensure either returns
+	// ErrConflict or reports a warning; see [WatchErrors].
 	Ensure(ctx context.Context, e Entity) error
 	// Delete removes an entity with its messages. A missing entity is not an error.
 	//
@@ -47,13 +50,24 @@ type Entity struct {
 	// FanOut creates a topic that can have groups, where a broker would otherwise
 	// create a queue. Group implies it, so only a publisher needs to set it.
 	FanOut bool
+
+	// Durable gives a new entity the settings with which it best survives an outage. On Kafka and
+	// NATS it gets up to three replicas, unless the connection names a count, and never fewer than
+	// the broker's default. An existing entity with fewer causes a warning. An SQS queue keeps
+	// messages for 14 days. Other brokers need no such setting.
+	Durable bool
+	// DefaultParameters names the URL parameters that the caller has added as its own defaults,
+	// separated by commas. Ensure doesn't warn if an existing entity lacks their settings.
+	DefaultParameters string
 }
 
 // DeadLetterGroup is the group that keeps the messages of a dead-letter topic.
 const DeadLetterGroup = "dead-letters"
 
 // DeadLetters returns the entity from which the dead-lettered messages of e are received.
-func (e Entity) DeadLetters() Entity { return Entity{Topic: e.DeadLetter, Group: DeadLetterGroup} }
+func (e Entity) DeadLetters() Entity {
+	return Entity{Topic: e.DeadLetter, Group: DeadLetterGroup, Durable: e.Durable, DefaultParameters: e.DefaultParameters}
+}
 
 // Subscribe opens a receiver for e.Group of e.Topic, or for e.Subscription. It creates
 // nothing and needs no administrative permission.

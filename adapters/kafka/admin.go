@@ -89,7 +89,7 @@ func (c *conn) ensureTopic(ctx context.Context, e broker.Entity) error {
 	if e.MaxBody > 0 {
 		need = e.MaxBody + producer.Overhead
 	}
-	t, created, err := c.findOrCreate(ctx, e.Topic, e.Partitions, need)
+	t, created, err := c.findOrCreate(ctx, e, e.Topic, e.Partitions, need)
 	if created || err != nil {
 		return err
 	}
@@ -121,9 +121,9 @@ func (c *conn) ensureDeadLetterTopic(ctx context.Context, e broker.Entity) error
 	if source > 0 {
 		need = min(source+producer.DeadLetterOverhead, producer.MaxBatch)
 	}
-	_, created, err := c.findOrCreate(ctx, e.DeadLetter, 0, need)
+	_, created, err := c.findOrCreate(ctx, e, e.DeadLetter, 0, need)
 	if errors.Is(err, kerr.PolicyViolation) || errors.Is(err, kerr.InvalidConfig) { // the cluster caps the limit
-		_, _, err = c.findOrCreate(ctx, e.DeadLetter, 0, 0)
+		_, _, err = c.findOrCreate(ctx, e, e.DeadLetter, 0, 0)
 	}
 	if created || err != nil {
 		return err
@@ -155,20 +155,18 @@ func (c *conn) batchLimit(ctx context.Context, topic string) (int, error) {
 	return n, nil
 }
 
-// findOrCreate returns a topic once clients can use it, and creates the topic if it is
+// findOrCreate returns a topic of e once clients can use it, and creates the topic if it is
 // missing. If partitions or batchMax is zero, the default applies.
-func (c *conn) findOrCreate(ctx context.Context, topic string, partitions, batchMax int) (t client.Topic, created bool, err error) {
+func (c *conn) findOrCreate(ctx context.Context, e broker.Entity, topic string, partitions, batchMax int) (t client.Topic, created bool, err error) {
 	switch t, err = c.Topic(ctx, topic); {
 	case errors.Is(err, broker.ErrNotFound):
 		configs := map[string]*string{}
 		if batchMax > 0 {
 			configs[producer.MaxBytesConfig] = kadm.StringPtr(strconv.Itoa(batchMax))
 		}
-		const brokerDefault = -1
-		partitions = min(cmp.Or(partitions, c.opts.Partitions, brokerDefault), maxPartitions)
-		replicas := min(cmp.Or(c.opts.Replicas, brokerDefault), maxReplicas)
-		_, err := c.Admin.CreateTopic(ctx, int32(partitions), int16(replicas), configs, topic)
-		if created = err == nil; !created && !errors.Is(err, kerr.TopicAlreadyExists) {
+		err := c.createTopic(ctx, e, topic, min(cmp.Or(partitions, c.opts.Partitions, brokerDefault), maxPartitions), configs)
+		created = err == nil
+		if !created && !errors.Is(err, kerr.TopicAlreadyExists) {
 			return t, false, client.Wrap(err, "ensure %s: create the topic", topic)
 		}
 	case err != nil:
@@ -179,6 +177,7 @@ func (c *conn) findOrCreate(ctx context.Context, topic string, partitions, batch
 			return t, created, err
 		}
 	}
+	c.warnOfMissingSettings(ctx, e, t, partitions)
 	return t, created, c.awaitBrokers(ctx, topic)
 }
 

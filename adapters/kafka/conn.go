@@ -5,6 +5,7 @@ import (
 	"context"
 	"strings"
 
+	"github.com/onceline/onceline/adapters/internal/mismatch"
 	"github.com/onceline/onceline/adapters/kafka/internal/client"
 	"github.com/onceline/onceline/adapters/kafka/internal/group"
 	"github.com/onceline/onceline/adapters/kafka/internal/producer"
@@ -18,8 +19,9 @@ import (
 // conn implements driver.Conn and its optional interfaces.
 type conn struct {
 	*client.Cluster
-	opts      Options
-	producers *producer.Pool
+	opts       Options
+	producers  *producer.Pool
+	mismatches mismatch.Warnings
 }
 
 var _ interface {

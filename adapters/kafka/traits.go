@@ -19,6 +19,7 @@ func traits(u *url.URL) broker.Traits {
 		Parameters:  map[string]string{"partitions": "12"}, // brokers default to 1, which leaves all other replicas idle
 		DeadLetters: u.Query().Get("mode") == "share",
 		AdjustEntity: func(e *broker.Entity) {
+			e.Durable = true
 			if !e.Ordered { // share groups refuse Ordered
 				e.MaxDeliveries = 0 // the broker's own limit applies
 			}

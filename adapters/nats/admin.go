@@ -141,19 +141,19 @@ func (c *conn) ensureStream(ctx context.Context, e broker.Entity, name string) (
 			return none, broker.Errorf(broker.ErrConflict, nil,
 				"ensure %s: the topic is in stream %s, but the subscription names stream %s; Entity.Group works with any stream", e.Topic, has.Name, name)
 		case err == nil:
-			return has, c.compareStream(has, e, broker.ErrConflict)
+			return has, c.checkStream(ctx, has, e, broker.ErrConflict)
 		case !errors.Is(err, jetstream.ErrStreamNotFound):
 			return none, wrapError(ctx, err, "ensure %s: look up its stream", e.Topic)
 		}
 		want := c.streamConfig(e, cmp.Or(name, streamName(e.Topic)))
 		s, err := request(ctx, c, c.api+"STREAM.CREATE."+want.Name, func(ctx context.Context) (jetstream.Stream, error) {
-			return c.createStream(ctx, want)
+			return c.createReplicated(ctx, e, want)
 		})
 		switch {
 		case err == nil:
-			return s.CachedInfo().Config, c.compareStream(s.CachedInfo().Config, e, broker.ErrUnsupported)
+			return s.CachedInfo().Config, c.checkStream(ctx, s.CachedInfo().Config, e, broker.ErrUnsupported)
 		case hasCode(err, codeMaxBytesRequired):
-			return none, wrapError(ctx, err, "ensure %s: create stream %s: set max-bytes in the URL", e.Topic, want.Name)
+			return none, wrapError(ctx, err, "ensure %s: create stream %s: set max-bytes in the URL; with retention=interest, a full stream then refuses new messages instead of removing unread ones", e.Topic, want.Name)
 		case try > 0 || !errors.Is(kindOf(err), broker.ErrConflict):
 			return none, wrapError(ctx, err, "ensure %s: create stream %s", e.Topic, want.Name)
 		case hasCode(err, codeOverlap):
@@ -202,6 +202,15 @@ func maxMsgSize(maxBody int) int32 {
 		return 0
 	}
 	return int32(min(int64(maxBody)+headerRoom, math.MaxInt32))
+}
+
+// checkStream is compareStream, and also warns about the settings that don't fail Ensure.
+func (c *conn) checkStream(ctx context.Context, cfg jetstream.StreamConfig, e broker.Entity, kind error) error {
+	if err := c.compareStream(cfg, e, kind); err != nil {
+		return err
+	}
+	c.warnOfMissingSettings(ctx, cfg, e)
+	return nil
 }
 
 // compareStream returns an error if a stream contradicts the requested settings. kind is the

@@ -10,6 +10,7 @@ import (
 	natsgo "github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/onceline/onceline/adapters/internal/mismatch"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
 )
@@ -63,6 +64,7 @@ type conn struct {
 	denied             atomic.Pointer[error] // why the server refused the inbox on this connection
 	removeErrorHandler func()
 	warned             sync.Map // entities whose denied lookup was reported
+	mismatches         mismatch.Warnings
 
 	link     atomic.Pointer[link] // nil while disconnected
 	mu       sync.Mutex

@@ -27,6 +27,7 @@ func traits(u *url.URL) broker.Traits {
 		CloudEvents: "nats",
 		Limits:      broker.Limits{Body: 1_000_000, Headers: 16 << 10},
 		AdjustEntity: func(e *broker.Entity) {
+			e.Durable = true
 			if e.Ordered {
 				e.Partitions = orderedPartitions
 			}

@@ -343,7 +343,19 @@ func (c *conn) requested(e broker.Entity, sends, receives bool) func(f *entitySe
 		case receives && e.DeadLetter != "" && !strings.EqualFold(f.forward, e.DeadLetter):
 			return differs("dead-letter entity", f.forward, e.DeadLetter)
 		}
+		if sends {
+			c.warnOfDuplicateDetection(f, what, e)
+		}
 		return nil
+	}
+}
+
+// warnOfDuplicateDetection reports an entity that contradicts the URL parameter duplicate-detection.
+func (c *conn) warnOfDuplicateDetection(f *entitySettings, what string, e broker.Entity) {
+	isStated := c.opts.duplicates || c.opts.noDuplicates
+	if isStated && e.Window == 0 && e.Group != broker.DeadLetterGroup && f.duplicates != c.duplicates(e) {
+		c.mismatches.Reportf(&c.Monitor, "servicebus: %s has duplicate-detection %t, but the URL has duplicate-detection=%t, which applies only to new entities; "+
+			"create the entity again, or change the URL", what, f.duplicates, !f.duplicates)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/messaging/azservicebus"
 	"github.com/Azure/azure-sdk-for-go/sdk/messaging/azservicebus/admin"
 
+	"github.com/onceline/onceline/adapters/internal/mismatch"
 	"github.com/onceline/onceline/adapters/internal/renewal"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
@@ -50,6 +51,8 @@ type conn struct {
 
 	// newClient makes another client, with its own network connection. It is nil for New.
 	newClient func() (*azservicebus.Client, *sockets, error)
+
+	mismatches mismatch.Warnings
 
 	unused *unused
 	closes *backgroundCloses

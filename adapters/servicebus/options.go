@@ -19,6 +19,7 @@ type Option func(*options) error
 type options struct {
 	sessions      bool
 	noDuplicates  bool // Ensure leaves duplicate detection off
+	duplicates    bool // the URL requests duplicate detection, which is also the default
 	trustIDs      bool
 	window        time.Duration
 	settleTimeout time.Duration

@@ -80,6 +80,11 @@ func (t *target) parseOptions(p *urlparse.Parser) {
 	urlparse.Switch(p, opts, "trust-dedup-id", TrustDedupID())
 	if on, given := p.Bool("duplicate-detection"); given && !on {
 		t.options = append(t.options, WithoutDuplicateDetection())
+	} else if given {
+		t.options = append(t.options, func(o *options) error {
+			o.duplicates = true
+			return nil
+		})
 	}
 	p.RejectUnknown()
 }

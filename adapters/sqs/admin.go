@@ -26,10 +26,10 @@ const (
 	// MaxBody bytes.
 	attributeRoom = 4096
 
-	// deadLetterRetention is the retention period of a new dead-letter queue, and the longest
-	// that the service allows (SQS-F-17). It must be long because a message that is moved
-	// from a standard queue keeps its original age (SQS-F-35).
-	deadLetterRetention = 14 * 24 * time.Hour
+	// longestRetention is the retention period of a new durable or dead-letter queue, and the
+	// longest that the service allows (SQS-F-17). A message that is moved from a standard queue to
+	// its dead-letter queue keeps its original age (SQS-F-35).
+	longestRetention = 14 * 24 * time.Hour
 
 	// creationTime is how long Ensure waits for a new queue to appear (SQS-F-81).
 	creationTime = 15 * time.Second
@@ -166,6 +166,9 @@ func (c *conn) specsOf(e broker.Entity, r ref, fifo bool) (w queueSpec, dead *qu
 	}
 	w = queueSpec{ref: r, fifo: fifo, groupScope: fifo && c.opts.highThroughput, lease: e.Lease,
 		maxMessage: messageLimit(e.MaxBody), maxDeliveries: e.MaxDeliveries, group: e.Group}
+	if e.Durable {
+		w.retention = longestRetention
+	}
 	if portable(e) && r.owner == "" {
 		w.topic = label(e.Topic)
 	}
@@ -181,7 +184,7 @@ func (c *conn) specsOf(e broker.Entity, r ref, fifo bool) (w queueSpec, dead *qu
 	case d.base == r.base && d.owner == r.owner:
 		return w, nil, broker.Errorf(broker.ErrInvalid, nil, "ensure %s: a queue can't be its own dead-letter queue", e.Topic)
 	}
-	dead = &queueSpec{ref: d, fifo: fifo, groupScope: w.groupScope, retention: deadLetterRetention}
+	dead = &queueSpec{ref: d, fifo: fifo, groupScope: w.groupScope, retention: longestRetention}
 	if portable(e) && d.owner == "" {
 		dead.topic = label(e.DeadLetter)
 	}

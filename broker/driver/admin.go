@@ -108,5 +108,8 @@ func completed(e, other broker.Entity) broker.Entity {
 		MaxBody:       cmp.Or(e.MaxBody, other.MaxBody),
 		Group:         cmp.Or(e.Group, other.Group),
 		FanOut:        e.FanOut || other.FanOut,
+
+		Durable:           e.Durable || other.Durable,
+		DefaultParameters: cmp.Or(e.DefaultParameters, other.DefaultParameters),
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/entities"
 	"github.com/onceline/onceline/internal/redrive"
 	"github.com/onceline/onceline/internal/throttle"
 	"github.com/onceline/onceline/internal/transfer"
@@ -189,6 +190,10 @@ func (c *conn) As(target any) bool {
 	}
 	if i, ok := target.(*broker.Inspector); ok && i != nil {
 		*i = c
+		return true
+	}
+	if g, ok := target.(*entities.GroupCounter); ok && g != nil {
+		*g = c
 		return true
 	}
 	if r, ok := target.(*redrive.Router); ok && r != nil {

@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/entities"
 	"github.com/onceline/onceline/internal/redrive"
 )
 
@@ -107,6 +108,19 @@ func (c *conn) ListGroups(ctx context.Context) (groups []broker.Entity, err erro
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Group, b.Group), cmp.Compare(a.Subscription, b.Subscription))
 	})
 	return groups, err
+}
+
+// CountGroups implements [entities.GroupCounter].
+func (c *conn) CountGroups(ctx context.Context, e broker.Entity) (n int, err error) {
+	type countingConn interface {
+		Conn
+		entities.GroupCounter
+	}
+	err = inspect(ctx, c, "count the groups of", e.Topic, func(ctx context.Context, d countingConn) error {
+		n, err = d.CountGroups(ctx, e)
+		return err
+	})
+	return n, err
 }
 
 // inspectGroup is like inspect, and passes e with its native subscription name to call.

@@ -30,9 +30,11 @@ func CheckTopic(name string) error {
 
 // Topic is a topic's metadata.
 type Topic struct {
-	Name    string
-	ID      [16]byte
-	Leaders map[int32]int32 // leader's broker ID by partition; -1 if there is no leader
+	Name     string
+	ID       [16]byte
+	Leaders  map[int32]int32 // leader's broker ID by partition; -1 if there is no leader
+	Replicas int             // the lowest replica count of a partition
+	Brokers  int             // the cluster's live brokers
 }
 
 // Topic looks up a topic. A missing one is broker.ErrNotFound.
@@ -66,8 +68,11 @@ func Describe(ctx context.Context, cl kmsg.Requestor, topic string) (Topic, erro
 		if err := kerr.ErrorForCode(rt.ErrorCode); err != nil && !errors.Is(err, kerr.LeaderNotAvailable) {
 			return Topic{}, err
 		}
-		t := Topic{Name: topic, ID: rt.TopicID, Leaders: make(map[int32]int32, len(rt.Partitions))}
-		for _, p := range rt.Partitions {
+		t := Topic{Name: topic, ID: rt.TopicID, Leaders: make(map[int32]int32, len(rt.Partitions)), Brokers: len(resp.Brokers)}
+		for i, p := range rt.Partitions {
+			if i == 0 || len(p.Replicas) < t.Replicas {
+				t.Replicas = len(p.Replicas)
+			}
 			t.Leaders[p.Partition] = p.Leader
 			if p.ErrorCode != 0 {
 				t.Leaders[p.Partition] = -1

@@ -13,6 +13,7 @@ import (
 
 	"github.com/onceline/onceline/adapters/rabbitmq/internal/config"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/entities"
 )
 
 // Ensure creates the exchange, the queue with its binding, and the dead-letter exchange,
@@ -96,8 +97,12 @@ func (c *conn) ensure(ctx context.Context, e broker.Entity, to, dead destination
 		if topic == (destination{}) || topic.single && topic.key == e.Subscription {
 			continue
 		}
-		if _, err := c.createIfMissing(ctx, topic, func() error { return c.declareTopic(ctx, topic) }); err != nil {
+		created, err := c.createIfMissing(ctx, topic, func() error { return c.declareTopic(ctx, topic) })
+		if err != nil {
 			return err
+		}
+		if topic.single && !created && c.KindStated {
+			c.warnOfQueueType(ctx, topic.key)
 		}
 	}
 	if e.Subscription == "" {
@@ -120,6 +125,19 @@ func (c *conn) ensure(ctx context.Context, e broker.Entity, to, dead destination
 		return nil
 	}
 	return err
+}
+
+// warnOfQueueType reports a topic's or dead-letter topic's queue whose type differs from the URL's.
+// Only the queue of a subscription is refused for that.
+func (c *conn) warnOfQueueType(ctx context.Context, queue string) {
+	d := &declaration{args: amqp.Table{argType: c.Kind.String()}}
+	_ = c.probeSettings(ctx, queue, d, func(diff difference) error { // the lookup is optional
+		if diff.setting == argType {
+			c.warnOnce("type of "+queue, entities.Mismatchf("rabbitmq: the URL has queue=%s, which applies only to new queues, and queue %s has another type; "+
+				"create the queue again, or change the URL", c.Kind, queue))
+		}
+		return nil
+	})
 }
 
 // createIfMissing calls declare if the exchange or queue is missing, and reports whether it

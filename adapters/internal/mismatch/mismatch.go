@@ -1,0 +1,32 @@
+// Package mismatch reports the settings that an existing entity lacks, if Ensure accepts it anyway.
+package mismatch
+
+import (
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/broker/driver"
+	"github.com/onceline/onceline/internal/entities"
+)
+
+// DurableReplicas is the number of replicas that Entity.Durable requests.
+const DurableReplicas = 3
+
+// Warnings reports each warning once, because every group's Ensure checks its topic again. The zero
+// value is ready, and is safe for concurrent use.
+type Warnings struct{ reported sync.Map }
+
+// Reportf reports a warning to m.
+func (w *Warnings) Reportf(m *driver.Monitor, format string, args ...any) {
+	err := entities.Mismatchf(format, args...)
+	if _, seen := w.reported.LoadOrStore(err.Error(), nil); !seen {
+		m.ReportWarning(err)
+	}
+}
+
+// IsDefault reports whether a URL parameter is among e.DefaultParameters.
+func IsDefault(e broker.Entity, parameter string) bool {
+	return slices.Contains(strings.Split(e.DefaultParameters, ","), parameter)
+}

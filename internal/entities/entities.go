@@ -1,0 +1,31 @@
+// Package entities has what a service learns from an adapter about its topics, in addition to the
+// results of package broker.
+package entities
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/onceline/onceline/broker"
+)
+
+// GroupCounter is provided by the As method of a driver's connection. An adapter's connection
+// implements it if its broker can discard the messages of a topic that has no group.
+type GroupCounter interface {
+	// CountGroups returns the number of subscriptions of e.Topic. The error is ErrNotFound if the
+	// topic is missing, and ErrUnsupported if it keeps its messages without a subscription.
+	CountGroups(ctx context.Context, e broker.Entity) (int, error)
+}
+
+type mismatch struct{ error }
+
+// Mismatchf returns the warning that an entity lacks a requested setting. Unlike ErrConflict, it
+// doesn't fail Ensure.
+func Mismatchf(format string, args ...any) error { return mismatch{fmt.Errorf(format, args...)} }
+
+// IsMismatch reports whether err wraps a result of [Mismatchf].
+func IsMismatch(err error) bool {
+	_, is := errors.AsType[mismatch](err)
+	return is
+}

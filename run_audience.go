@@ -1,0 +1,173 @@
+package onceline
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/entities"
+	"github.com/onceline/onceline/internal/receiveloop"
+	"github.com/onceline/onceline/internal/sleep"
+	"github.com/onceline/onceline/internal/warning"
+)
+
+const (
+	// A topic that is sent to has its groups counted every countInterval, or every
+	// countIntervalPerTopic for each of the service's topics if that is longer. Vendors limit the
+	// rate of such requests for a whole account.
+	countInterval         = 10 * time.Second
+	countIntervalPerTopic = time.Second
+	// countTimeout limits one count, which can delay a send.
+	countTimeout = 3 * time.Second
+	// regroupTime is how long events wait for the groups of a topic that was created again.
+	regroupTime = time.Minute
+)
+
+// audience counts the groups of a topic whose broker discards the events that no group receives.
+type audience struct {
+	s       *Service
+	topic   *topic
+	counter entities.GroupCounter
+	warned  warning.Reminder
+
+	mu       sync.Mutex
+	disabled bool      // the broker keeps the events, or the role may not count
+	counted  bool      // a count was attempted
+	sent     bool      // events were sent since the last count
+	groups   int       // the last count
+	missing  bool      // the topic was missing, and its groups are not known to be back
+	backAt   time.Time // when a count found the missing topic again, or zero
+}
+
+// newAudience returns nil if conn can't count groups.
+func newAudience(s *Service, t *topic, conn broker.Conn) *audience {
+	a := &audience{s: s, topic: t, groups: len(t.groups), counted: len(t.groups) > 0}
+	if !receiveloop.Provides(conn, &a.counter) || a.counter == nil {
+		return nil
+	}
+	return a
+}
+
+// watch counts the groups after events were sent, until ctx ends.
+func (a *audience) watch(ctx context.Context) {
+	interval := max(countInterval, time.Duration(len(a.s.topics))*countIntervalPerTopic)
+	for sleep.For(ctx, interval) {
+		a.mu.Lock()
+		isDue := a.sent && !a.missing && !a.disabled
+		a.sent = false
+		a.mu.Unlock()
+
+		if isDue {
+			a.countAndWarn(ctx)
+		}
+	}
+}
+
+func (a *audience) count(ctx context.Context) (int, error) {
+	ctx, cancel := context.WithTimeout(ctx, countTimeout)
+	defer cancel()
+	n, err := a.counter.CountGroups(ctx, a.topic.entity)
+
+	if errors.Is(err, broker.ErrUnsupported) || errors.Is(err, broker.ErrUnauthorized) {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		a.disabled = true
+	}
+	return n, err
+}
+
+func (a *audience) countAndWarn(ctx context.Context) {
+	n, err := a.count(ctx)
+	if err != nil { // the relay reports the failures of the broker
+		a.observe(err)
+		return
+	}
+
+	a.mu.Lock()
+	if !a.missing {
+		a.groups = n
+	}
+	a.mu.Unlock()
+	if n == 0 && a.warned.IsDue() {
+		a.s.warn(a.topic.entity.Topic, "", "", "the topic has no group, so the broker discards its events; start a consumer before the producer")
+	}
+}
+
+// observe records whether err shows that the topic is missing.
+func (a *audience) observe(err error) {
+	if errors.Is(err, broker.ErrNotFound) || errors.Is(err, broker.ErrUnroutable) {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		a.missing = true
+		a.backAt = time.Time{}
+	}
+}
+
+// beforeSend returns an error if the events must stay in the outbox.
+func (a *audience) beforeSend(ctx context.Context) error {
+	a.mu.Lock()
+	disabled, missing, counted := a.disabled, a.missing, a.counted
+	a.counted = true
+	a.sent = true
+	a.mu.Unlock()
+
+	switch {
+	case disabled:
+	case missing:
+		return a.awaitGroups(ctx)
+	case !counted:
+		a.countAndWarn(ctx)
+	}
+	return nil
+}
+
+// awaitGroups returns an error until a topic that was missing has its groups again, or regroupTime
+// has passed. Consumers create a topic before their groups, and the broker would discard the
+// outbox's backlog in between.
+func (a *audience) awaitGroups(ctx context.Context) error {
+	n, err := a.count(ctx)
+	if errors.Is(err, broker.ErrNotFound) {
+		a.observe(err)
+		return err
+	}
+
+	a.mu.Lock()
+	if a.backAt.IsZero() {
+		a.backAt = time.Now()
+	}
+	want := max(a.groups, 1)
+	a.missing = n < want && !a.disabled && time.Since(a.backAt) < regroupTime
+	waiting := a.missing
+	a.mu.Unlock()
+
+	name := a.topic.entity.Topic
+	switch {
+	case waiting:
+		return broker.Errorf(broker.ErrUnroutable, nil, "topic %s was missing, and its events wait up to %s for its %d groups", name, regroupTime, want)
+	case err == nil && n < want:
+		a.s.warn(name, "", "", "the topic was created again with %d of %d groups, so the broker discards the events of the others", n, want)
+	}
+	return nil
+}
+
+// audiencePublisher is a relay's publisher that consults an audience.
+type audiencePublisher struct {
+	broker.Publisher
+	audience *audience
+}
+
+func (p audiencePublisher) Publish(ctx context.Context, msgs ...broker.Message) ([]broker.Receipt, error) {
+	if err := p.audience.beforeSend(ctx); err != nil {
+		receipts := make([]broker.Receipt, len(msgs))
+		for i := range receipts {
+			receipts[i] = broker.Receipt{Verdict: broker.Refused, Err: err}
+		}
+		return receipts, err
+	}
+
+	receipts, err := p.Publisher.Publish(ctx, msgs...)
+	p.audience.observe(err)
+	return receipts, err
+}
