@@ -1,0 +1,313 @@
+package service
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/onceline/onceline"
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/broker/cloudevents"
+	"github.com/onceline/onceline/localstack"
+)
+
+// keyInID takes the key from the part of the ID before a hyphen.
+var keyInID = onceline.KeyFrom(func(m *broker.Message) string { return m.ID[:max(strings.Index(m.ID, "-"), 0)] })
+
+// structured returns a CloudEvent of the type "paid" from the source "psp", without a content type.
+func structured(brokerID, id, members string) broker.Message {
+	return broker.Message{ID: brokerID, Body: fmt.Appendf(nil, `{"specversion":"1.0","source":"psp","type":"paid","id":%q%s}`, id, members)}
+}
+
+// sendTo publishes messages without a service, once the service's groups are subscribed.
+func (y *system) sendTo(s *onceline.Service, topic string, messages ...broker.Message) {
+	y.Helper()
+	y.await("health", func() bool { return status(s, "/health") == 200 })
+	url := y.config.Broker
+	for name, value := range broker.TraitsOf(url).Parameters {
+		url += "&" + name + "=" + value
+	}
+	conn, err := broker.Open(y.Context(), url)
+	check(y.T, err)
+	defer conn.Close(y.Context())
+	p, err := conn.OpenPublisher(y.Context(), topic)
+	check(y.T, err)
+	for _, m := range messages {
+		_, err = p.Publish(y.Context(), m)
+		check(y.T, err)
+	}
+}
+
+func TestKeyOfAnOptionOrdersEventsBeforeTheyAreScheduled(t *testing.T) {
+	for name, c := range map[string]struct {
+		options []onceline.TopicOption
+		message func(id string) broker.Message
+	}{
+		"KeyFrom": {[]onceline.TopicOption{onceline.Ordered(), keyInID}, func(id string) broker.Message {
+			return broker.Message{ID: id, Body: fmt.Appendf(nil, "%q", id)}
+		}},
+		"KeyFrom replaces a key": {[]onceline.TopicOption{keyInID}, func(id string) broker.Message {
+			return broker.Message{ID: id, Key: id, Body: fmt.Appendf(nil, "%q", id)}
+		}},
+		"partitionkey": {[]onceline.TopicOption{onceline.Ordered(), onceline.CloudEvents()}, func(id string) broker.Message {
+			return structured(id, id, fmt.Sprintf(`,"partitionkey":%q,"data":%q`, id[:1], id))
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inVirtualTime(t, func(y *system) {
+				var calls journal
+				s := y.open()
+				onceline.NewTopic[string](s, "orders", c.options...).Handle("billing", func(_ context.Context, _ *sql.Tx, e event) error {
+					calls.add(e.Key + " " + e.Value)
+					return nil
+				})
+				// The first attempt of a-0 is slow and fails. Only a key can make a-1 wait for it.
+				onceline.NewTopic[string](s, "orders", c.options...).HandleExternal("mail", func(_ context.Context, _ string, e event) error {
+					if e.Value == "a-0" && e.Attempt == 1 {
+						time.Sleep(time.Second)
+						return errRefused
+					}
+					calls.add("mail " + e.Value)
+					return nil
+				})
+				y.run(s)
+				time.Sleep(time.Second)
+
+				var want []string
+				for _, id := range append(numbered("a-", 20), "b-0") {
+					y.send("orders", c.message(id))
+					want = append(want, id)
+				}
+				y.await("all calls", func() bool { return len(calls.all()) == 2*len(want) })
+				with := func(prefix string) (ids []string) {
+					for _, call := range calls.all() {
+						if id, ok := strings.CutPrefix(call, prefix); ok {
+							ids = append(ids, id)
+						}
+					}
+					return ids
+				}
+				equal(y.T, "billed", with("a "), want[:20]...)
+				equal(y.T, "mailed", with("mail "), append([]string{"b-0"}, want[:20]...)...)
+			})
+		})
+	}
+}
+
+func TestKeyFromKeepsTheOrderOfTheBrokersOwnKey(t *testing.T) {
+	onEachBroker(t, []string{"sqs", "pubsub exactly-once=true", "servicebus", "rabbitmq", "nats", "kafka"}, func(y *system, _ localstack.Emulator) {
+		var calls journal
+		s := y.open()
+		typed(s, "", keyInID).HandleExternal("billing", func(_ context.Context, _ string, e event) error {
+			if e.ID == "a-0" {
+				time.Sleep(200 * time.Millisecond)
+			}
+			calls.add(e.Key + " " + e.ID)
+			return nil
+		})
+		y.run(s)
+
+		var messages []broker.Message
+		for _, id := range []string{"a-0", "b-0", "c-0", "a-1"} {
+			messages = append(messages, broker.Message{ID: id, Key: "tenant", Body: []byte(`""`)})
+		}
+		y.sendTo(s, "orders", messages...)
+		y.await("all calls", func() bool { return len(calls.all()) == 4 })
+		equal(y.T, "calls", calls.all(), "a a-0", "b b-0", "c c-0", "a a-1")
+	})
+}
+
+func TestOptionsApplyToTheBrokersDeadLettersAndToTestHandler(t *testing.T) {
+	inVirtualTime(t, func(y *system) {
+		s := y.open()
+		paid := typed(s, "paid", onceline.CloudEvents())
+		paid.Handle("billing", func(ctx context.Context, tx *sql.Tx, e event) error { return y.apply(ctx, tx, e.Key+"/"+e.ID) })
+		check(y.T, paid.TestHandler("billing")(y.Context(), &broker.Delivery{Message: structured("", "p1", `,"partitionkey":17,"data":""`)}))
+		equal(y.T, "effects", y.applied(""), "17/psp p1")
+
+		y.run(s)
+		y.send("orders.billing.dead", structured("m1", "p1", `,"data":""`))
+		y.send("orders.billing.dead", structured("m2", "p2", `,"partitionkey":"k","data":""`))
+		time.Sleep(10 * time.Minute)
+		letters := y.deadLetters(s, onceline.DeadLetterFilter{})
+		equal(y.T, "dead letters", []string{fmt.Sprint(len(letters)), letters[0].ID, letters[0].Key}, "1", "psp p2", "k")
+	})
+}
+
+func TestCloudEventsApplyToRetriedDeadLettersWithoutAnID(t *testing.T) {
+	y := newSystem(t, "sqlite")
+	s := y.open()
+	for range 2 {
+		y.storeWithoutID(string(structured("", "p1", `,"partitionkey":"k","data":"tea"`).Body))
+	}
+	typed(s, "paid", onceline.CloudEvents()).Handle("billing", func(ctx context.Context, tx *sql.Tx, e event) error {
+		return y.apply(ctx, tx, e.Key+"/"+e.ID+"/"+e.Value)
+	})
+	y.run(s)
+	_, err := s.DeadLetters().Retry(t.Context(), onceline.DeadLetterFilter{All: true})
+	check(t, err)
+	y.awaitRows(0, "onceline_failed WHERE state < 3")
+	equal(t, "effects", y.applied(""), "k/psp p1/tea")
+}
+
+func TestOptionThatFindsNothingKeepsTheBrokersValue(t *testing.T) {
+	inVirtualTime(t, func(y *system) {
+		s := y.open()
+		id := onceline.IDFrom(func(m *broker.Message) string { return m.Headers.Get("event-id") })
+		key := onceline.KeyFrom(func(m *broker.Message) string { return m.Headers.Values("order")[0] })
+		typed(s, "", id, key).Handle("billing", func(ctx context.Context, tx *sql.Tx, e event) error { return y.apply(ctx, tx, e.Key+"/"+e.ID) })
+		y.run(s)
+		for _, id := range numbered("m", 3) {
+			y.send("orders", broker.Message{ID: id, Key: "k", Body: []byte(`""`)})
+		}
+		y.awaitRows(3, "effects")
+		equal(y.T, "effects", y.applied(""), "k/m0", "k/m1", "k/m2")
+		equal(y.T, "warnings", []int{y.timesReported(`IDFrom found no ID, so the message keeps the broker's ID "m0"`), y.timesReported("KeyFrom panicked"), y.timesReported("")}, 1, 1, 2)
+	})
+}
+
+func TestKeyFromMayReturnAnyBytes(t *testing.T) {
+	onEachStore(t, func(y *system) {
+		key := "\x00\xff" + strings.Repeat("k", 5000)
+		s := y.open()
+		typed(s, "", onceline.KeyFrom(func(*broker.Message) string { return key })).Handle("billing", func(ctx context.Context, tx *sql.Tx, e event) error {
+			return errors.Join(failOnce(ctx, tx, e), y.apply(ctx, tx, fmt.Sprint(e.Key == key)))
+		}, quickRetries)
+		y.run(s)
+		y.send("orders", broker.Message{ID: "a", Body: []byte(`""`)})
+		y.awaitRows(1, "effects")
+		equal(y.T, "the key is whole", y.applied(""), "true")
+	})
+}
+
+func TestEachTypeHasItsOwnIDFrom(t *testing.T) {
+	inVirtualTime(t, func(y *system) {
+		s := y.open()
+		order := onceline.IDFrom(func(*broker.Message) string { return "order17" })
+		typed(s, "placed", order).Handle("billing", y.recording("placed"), onceline.IgnoreOtherTypes())
+		typed(s, "paid").Handle("billing", y.recording("paid"))
+		typed(s, "cancelled", order).Handle("billing", y.recording("cancelled"))
+		y.run(s)
+		for i, name := range []string{"viewed", "paid", "placed", "cancelled"} {
+			y.send("orders", ofType(name, fmt.Sprint("m", i)))
+			time.Sleep(time.Second)
+		}
+		equal(y.T, "effects", y.applied(""), "paid m1", "placed order17")
+		equal(y.T, "warnings", []int{y.timesReported(`IDFrom returned the ID "order17" for the types "placed" and "cancelled"`)}, 1)
+	})
+}
+
+func TestCloudEventsOfBothModesReachTheHandlerAlike(t *testing.T) {
+	y := newSystem(t, "sqlite")
+	var got event
+	paid := typed(y.open(), "", onceline.CloudEvents())
+	paid.Handle("billing", func(_ context.Context, _ *sql.Tx, e event) error { got = e; return errRefused })
+	handle := func(m broker.Message) error {
+		m.ID = "the broker's"
+		m.Key = ""
+		m.Headers = append(m.Headers, broker.Header{Key: "tenant", Value: "t1"})
+		return paid.TestHandler("billing")(t.Context(), &broker.Delivery{Message: m})
+	}
+
+	ce := cloudevents.Event{ID: "p1", Source: "/psp", Type: "paid", Subject: "order-17", Time: time.Unix(1700000000, 0),
+		DataContentType: "application/json", Data: []byte(`"tea"`), Extensions: map[string]any{"partitionkey": "k", "rank": 7}}
+	for _, encode := range []func(cloudevents.Event) (broker.Message, error){cloudevents.Structured, cloudevents.Kafka.Encode, cloudevents.AMQP.Encode, cloudevents.NATS.Encode} {
+		m, err := encode(ce)
+		check(t, err)
+		got = event{}
+		if err := handle(m); !errors.Is(err, errRefused) {
+			t.Fatal(err)
+		}
+		equal(t, "event", []string{got.ID, got.Key, got.Type, got.Value, fmt.Sprint(got.Time.Unix()), fmt.Sprint(got.Headers)},
+			"/psp p1", "k", "paid", "tea", "1700000000", "[{tenant t1} {ce-id p1} {ce-rank 7} {ce-source /psp} {ce-subject order-17} {content-type application/json}]")
+	}
+
+	if err := handle(ofType("plain", "")); !errors.Is(err, errRefused) {
+		t.Fatal(err)
+	}
+	equal(t, "a plain message", []string{got.ID, got.Type}, "the broker's", "plain")
+	for cause, m := range map[string]broker.Message{
+		"must all be set":     structured("", "", `,"data":""`),
+		"decode the body":     structured("", "without data", ""),
+		"specversion is 0.3":  {Body: []byte(`{"specversion":"0.3"}`)},
+		"batch+json is not s": {Body: []byte(`[]`), Headers: broker.Headers{{Key: "content-type", Value: "application/cloudevents-batch+json"}}},
+	} {
+		if err := handle(m); !broker.IsPoison(err) || !strings.Contains(err.Error(), cause) {
+			t.Errorf("got %v, want poison with %q", err, cause)
+		}
+	}
+}
+
+func TestMalformedCloudEventIsNeitherIgnoredNorRetried(t *testing.T) {
+	y := newSystem(t, "sqlite")
+	pinged := onceline.NewTopic[struct{}](y.open(), "orders", onceline.CloudEvents(), onceline.Type("paid"))
+	pinged.Handle("billing", func(ctx context.Context, tx *sql.Tx, e onceline.Event[struct{}]) error { return y.apply(ctx, tx, e.ID) }, onceline.IgnoreOtherTypes())
+	handle := pinged.TestHandler("billing")
+	check(t, handle(t.Context(), &broker.Delivery{Message: structured("m1", "needs no data", "")}))
+	equal(t, "effects", y.applied(""), "psp needs no data")
+	if err := handle(t.Context(), &broker.Delivery{Message: structured("m2", "p2", `,"time":"noon"`)}); !broker.IsPoison(err) {
+		t.Errorf("got %v, want poison", err)
+	}
+}
+
+// The handler publishes another producer's event again, with more headers than SQS has attributes.
+func TestOwnCloudEventKeepsItsIDOnEachBroker(t *testing.T) {
+	onEachBroker(t, sixBrokers, func(y *system, _ localstack.Emulator) {
+		var calls journal
+		s := y.open()
+		invoiced := onceline.NewTopic[string](s, "invoices", onceline.CloudEvents(), onceline.Type("invoiced é"))
+		typed(s, "paid", onceline.CloudEvents()).Handle("billing", func(ctx context.Context, tx *sql.Tx, e event) error {
+			e.ID = "invoice 17%"
+			for _, name := range numbered("header", 12) {
+				e.Headers = append(e.Headers, broker.Header{Key: name, Value: "x"})
+			}
+			return invoiced.Publish(ctx, tx, e)
+		})
+		record := func(_ context.Context, _ string, e event) error {
+			calls.add(fmt.Sprint(e.ID, "|", e.Key, "|", e.Type, "|", e.Value, "|", e.Headers.Get("header11")))
+			if e.Group == "reading" {
+				calls.add(fmt.Sprint(e.Headers.Values("ce-source"), e.Headers.Values("ce-subject")))
+			}
+			return nil
+		}
+		invoiced.HandleExternal("reading", record)
+		onceline.NewTopic[string](s, "invoices", onceline.Type("invoiced é")).HandleExternal("plain", record)
+		y.run(s)
+
+		const members = `,"partitionkey":"key 1","subject":"order 17","data":"tea"`
+		y.sendTo(s, "orders", structured("m1", "p1", members), structured("m2", "p1", members))
+		y.await("both groups", func() bool { return len(calls.all()) == 3 })
+		all := strings.Join(calls.all(), "\n")
+		equal(y.T, all, []int{strings.Count(all, "invoice 17%|key 1|invoiced é|tea|x"), strings.Count(all, "[invoices] [order 17]")}, 2, 1)
+	})
+}
+
+func TestEnvelopeWhoseDataIsDroppedIsReported(t *testing.T) {
+	type payment struct{ ID, Cents any }
+	type envelope struct{ Data payment }
+	warnings := func(declare func(*onceline.Service) broker.Handler) int {
+		y := newSystem(t, "sqlite")
+		handle := declare(y.open())
+		for _, id := range numbered("p", 3) {
+			check(t, handle(t.Context(), &broker.Delivery{Message: structured(id, id, `,"data":{"cents":4200}`)}))
+		}
+		return y.timesReported("drops the data; give the topic the option CloudEvents")
+	}
+	equal(t, "warnings", []int{
+		warnings(decodingAs[payment]()), warnings(decodingAs[*payment](onceline.Codec(json.Marshal, json.Unmarshal))),
+		warnings(decodingAs[payment](onceline.CloudEvents())), warnings(decodingAs[envelope]()), warnings(decodingAs[map[string]any]()), warnings(decodingAs[[]byte]()),
+	}, 1, 1, 0, 0, 0, 0)
+}
+
+func decodingAs[T any](options ...onceline.TopicOption) func(*onceline.Service) broker.Handler {
+	return func(s *onceline.Service) broker.Handler {
+		topic := onceline.NewTopic[T](s, "orders", options...)
+		topic.Handle("billing", func(context.Context, *sql.Tx, onceline.Event[T]) error { return nil })
+		return topic.TestHandler("billing")
+	}
+}
