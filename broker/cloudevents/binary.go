@@ -5,7 +5,9 @@ import (
 	"maps"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/onceline/onceline/broker"
 )
@@ -79,6 +81,9 @@ func (b Binding) Decode(m *broker.Message) (Event, error) {
 		for _, prefix := range [...]string{"ce-", "ce_", "cloudevents_", "cloudevents:"} {
 			if name, ok := strings.CutPrefix(key, prefix); ok {
 				all[name] = h.Value
+				if name == "time" && strings.HasPrefix(prefix, "cloudevents") {
+					all[name] = amqpTime(h.Value)
+				}
 				if b != NATS || prefix != "ce-" {
 					break
 				}
@@ -97,6 +102,15 @@ func (b Binding) Decode(m *broker.Message) (Event, error) {
 		all["datacontenttype"] = contentType
 	}
 	return eventOf(all, m.Body)
+}
+
+// amqpTime returns a time of the AMQP binding as RFC 3339. The SDK for Python writes a number of
+// milliseconds in place of a timestamp.
+func amqpTime(value string) string {
+	if millis, err := strconv.ParseInt(value, 10, 64); err == nil {
+		return time.UnixMilli(millis).UTC().Format(time.RFC3339Nano)
+	}
+	return value
 }
 
 // ID returns the [Event.MessageID] of the event in m, or "" if m has no valid event. It

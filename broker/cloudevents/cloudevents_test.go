@@ -90,6 +90,17 @@ func TestDecodeOtherProducers(t *testing.T) {
 	}
 }
 
+func TestDecodeReadsAnAMQPTimeInMilliseconds(t *testing.T) {
+	m, err := cloudevents.AMQP.Encode(cloudevents.Event{ID: "1", Source: "s", Type: "t"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.Headers = append(m.Headers, broker.Header{Key: "cloudEvents_time", Value: "1767323045006"})
+	if e, err := cloudevents.AMQP.Decode(&m); err != nil || e.Time.UnixMilli() != 1767323045006 {
+		t.Errorf("got %v, %v", e.Time, err)
+	}
+}
+
 func TestEncodeRefusesInvalidEvents(t *testing.T) {
 	for name, spoil := range map[string]func(*cloudevents.Event){
 		"no source":       func(e *cloudevents.Event) { e.Source = "" },

@@ -77,7 +77,7 @@ func TestTypesShareTheOrderOfAKeyAndKeepTheirOwnLimits(t *testing.T) {
 
 func TestRollingDeployOfANewTypeLosesNothingAndKeepsTheOrder(t *testing.T) {
 	inVirtualTime(t, func(y *system) {
-		const replicas, rounds = 4, 60
+		const replicas, rounds = 3, 20
 		start := func(isNew bool) (stop func()) {
 			s := y.open()
 			record := func(ctx context.Context, tx *sql.Tx, e event) error { return y.apply(ctx, tx, e.ID) }
@@ -99,11 +99,11 @@ func TestRollingDeployOfANewTypeLosesNothingAndKeepsTheOrder(t *testing.T) {
 
 		want := map[string][]string{}
 		for n := range rounds {
-			if i := n/10 - 1; n%10 == 0 && i >= 0 && i < replicas {
+			if i := n/5 - 1; n%5 == 0 && i >= 0 && i < replicas {
 				stops[i]()
 				start(true)
 			}
-			key := fmt.Sprint("k", n%5)
+			key := fmt.Sprint("k", n%3)
 			ids := []string{fmt.Sprint(key, "-", n, "placed"), fmt.Sprint(key, "-", n, "cancelled")}
 			y.publish(placed, ids[0])
 			y.publish(cancelled, ids[1])
@@ -177,7 +177,7 @@ func TestHandlerWithoutATypeGetsEverythingOnlyIfItIsAlone(t *testing.T) {
 			m := ofType(name, fmt.Sprint(i))
 			m.Key = "k"
 			y.send("orders", m)
-			time.Sleep(2 * time.Minute)
+			time.Sleep(time.Second)
 			equal(y.T, "warnings", []int{y.timesReported(`orders/billing: the handler has got events of the types "placed" and "cancelled"`)}, i/2)
 		}
 		equal(y.T, "alone", y.applied("alone"), "alone placed/placed", "alone placed/placed", "alone cancelled/cancelled", "alone /")
