@@ -2,7 +2,7 @@
 
 PACKAGES := ./... ./.ci/check ./.ci/amqp091
 # Separate modules, so that programs which import Onceline don't depend on what these need.
-MODULES := .ci/browser .ci/compose .ci/tools bench examples/metrics examples/orm examples/shop integrations/gocloud integrations/survey integrations/watermill
+MODULES := .ci/browser .ci/compose .ci/tools bench examples/metrics examples/orm examples/shop integrations/cloudevents integrations/gocloud integrations/survey integrations/watermill
 TOOL := go tool -modfile=$(CURDIR)/.ci/tools/go.mod
 # .ci/install and .ci/clients predate the shellcheck rule and are exempt.
 SCRIPTS := .ci/run .ci/check-changes .ci/newest .ci/dist .ci/site/build .ci/apidiff .ci/release .ci/services .ci/stock-clients localstack/clients/java/run

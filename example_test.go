@@ -92,6 +92,60 @@ func ExampleTopic_HandleExternal() {
 	// attempt 2 with key aceed8a725ee584ea7f16260189abbce
 }
 
+// A topic with two types of event. The group handles both, in the order of their key.
+func ExampleType() {
+	databaseURL, brokerURL, remove := temporaryURLs()
+	defer remove()
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	s, err := onceline.Open(ctx, onceline.Config{Database: databaseURL, Broker: brokerURL})
+	check(err)
+	defer s.Close()
+
+	type Cancellation struct{ Reason string }
+	placed := onceline.NewTopic[Order](s, "shop.orders", onceline.Ordered(), onceline.Type("placed"))
+	cancelled := onceline.NewTopic[Cancellation](s, "shop.orders", onceline.Ordered(), onceline.Type("cancelled"))
+	placed.Handle("billing", func(ctx context.Context, tx *sql.Tx, e onceline.Event[Order]) error {
+		fmt.Println("bill", e.Value.Cents)
+		return nil
+	})
+	cancelled.Handle("billing", func(ctx context.Context, tx *sql.Tx, e onceline.Event[Cancellation]) error {
+		fmt.Println("refund:", e.Value.Reason)
+		stop()
+		return nil
+	})
+
+	check(s.InTx(ctx, func(tx *sql.Tx) error { // each event needs its own ID
+		return errors.Join(
+			placed.Publish(ctx, tx, onceline.Event[Order]{ID: "order-17:placed", Key: "order-17", Value: Order{Cents: 4200}}),
+			cancelled.Publish(ctx, tx, onceline.Event[Cancellation]{ID: "order-17:cancelled", Key: "order-17", Value: Cancellation{"too late"}}))
+	}))
+	check(s.Run(ctx))
+	// Output:
+	// bill 4200
+	// refund: too late
+}
+
+// A middleware wraps every attempt of every handler.
+func ExampleMiddleware() {
+	databaseURL, brokerURL, remove := temporaryURLs()
+	defer remove()
+	logAttempt := func(ctx context.Context, tx *sql.Tx, e onceline.Event[[]byte], next func(context.Context) error) error {
+		err := next(ctx)
+		fmt.Println(e.Topic, e.Group, e.ID, "attempt", e.Attempt, "returned", err)
+		return err
+	}
+	ctx := context.Background()
+	s, err := onceline.Open(ctx, onceline.Config{Database: databaseURL, Broker: brokerURL, Middleware: []onceline.Middleware{logAttempt}})
+	check(err)
+	defer s.Close()
+
+	orders := onceline.NewTopic[Order](s, "shop.orders")
+	orders.Handle("billing", func(context.Context, *sql.Tx, onceline.Event[Order]) error { return nil })
+	check(orders.TestHandler("billing")(ctx, &broker.Delivery{Message: broker.Message{ID: "order-17", Body: []byte(`{}`)}}))
+	// Output: shop.orders billing order-17 attempt 1 returned <nil>
+}
+
 // TestHandler calls a handler through its inbox without Run. The second copy is skipped.
 func ExampleTopic_TestHandler() {
 	databaseURL, brokerURL, remove := temporaryURLs()
@@ -129,7 +183,7 @@ func ExampleDeadLetters() {
 		return broker.Poison(errors.New("the order has no amount"))
 	})
 	check(s.InTx(ctx, func(tx *sql.Tx) error {
-		return orders.Publish(ctx, tx, onceline.Event[Order]{ID: "order-18"})
+		return orders.Publish(ctx, tx, onceline.Event[Order]{ID: "order-18:placed"})
 	}))
 	check(s.Run(running))
 
@@ -139,10 +193,10 @@ func ExampleDeadLetters() {
 		d.Body = []byte(`{"Customer": "c4", "Cents": 4200}`)
 		check(s.DeadLetters().Correct(ctx, d))
 	}
-	n, err := s.DeadLetters().Retry(ctx, onceline.DeadLetterFilter{Group: "billing", ID: "order-18"})
+	n, err := s.DeadLetters().Retry(ctx, onceline.DeadLetterFilter{Group: "billing", ID: "order-18:placed"})
 	check(err)
 	fmt.Println(n, "scheduled for a retry")
 	// Output:
-	// order-18 the order has no amount
+	// order-18:placed the order has no amount
 	// 1 scheduled for a retry
 }

@@ -1,4 +1,4 @@
-// Shop is the service of docs/guides/exactly-once-effects.md. It has three topics, four handlers,
+// Shop is the service of docs/guides/exactly-once-effects.md. It has three topics, five handlers,
 // health checks, Prometheus metrics and a graceful shutdown.
 //
 //	go run .

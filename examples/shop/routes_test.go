@@ -25,7 +25,13 @@ func TestRepeatedRequestsReachEachHandlerOnce(t *testing.T) {
 		var mails atomic.Int32
 		routes := newShop(s, func(context.Context, string, string) error { mails.Add(1); return nil }).routes()
 		for range 2 {
-			for path, body := range map[string]string{"/orders": `{"id": "a", "cents": 42}`, "/payments": `{"order": "a", "cents": 40}`} {
+			for _, request := range [][2]string{
+				{"/orders", `{"id": "a", "customer": "c4", "cents": 42}`},
+				{"/payments", `{"order": "a", "cents": 40}`},
+				{"/orders", `{"id": "b", "customer": "c4", "cents": 100}`},
+				{"/cancellations", `{"order": "b", "customer": "c4"}`},
+			} {
+				path, body := request[0], request[1]
 				w := httptest.NewRecorder()
 				routes.ServeHTTP(w, httptest.NewRequest("POST", path, strings.NewReader(body)))
 				if w.Code != http.StatusOK {
@@ -39,8 +45,8 @@ func TestRepeatedRequestsReachEachHandlerOnce(t *testing.T) {
 		must(t, s.Run(ctx))
 		var owed, shipments int
 		must(t, s.DB().QueryRow("SELECT sum(cents), (SELECT count(*) FROM shipments) FROM ledger").Scan(&owed, &shipments))
-		if owed != 2 || shipments != 1 || mails.Load() != 1 {
-			t.Errorf("%d cents owed, %d shipments, %d mails; want 2, 1, 1", owed, shipments, mails.Load())
+		if owed != 2 || shipments != 2 || mails.Load() != 2 {
+			t.Errorf("%d cents owed, %d shipments, %d mails; want 2 of each", owed, shipments, mails.Load())
 		}
 	})
 }

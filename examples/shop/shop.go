@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"log"
 	"net/http"
 	"time"
@@ -18,11 +19,17 @@ CREATE TABLE IF NOT EXISTS orders (id TEXT PRIMARY KEY);
 CREATE TABLE IF NOT EXISTS ledger (order_id TEXT NOT NULL, cents BIGINT NOT NULL);
 CREATE TABLE IF NOT EXISTS shipments (order_id TEXT NOT NULL)`
 
-// Order is the value of the topics shop.orders and shop.invoices.
+// Order is the value of the topic shop.invoices, and of the type "placed" on shop.orders.
 type Order struct {
 	ID       string `json:"id"`
 	Customer string `json:"customer"`
 	Cents    int64  `json:"cents"`
+}
+
+// Cancellation is the value of the type "cancelled" on shop.orders.
+type Cancellation struct {
+	Order    string `json:"order"`
+	Customer string `json:"customer"`
 }
 
 // Payment is the value of the topic shop.payments. An order has one payment.
@@ -34,7 +41,8 @@ type Payment struct {
 // Shop has the topics that requests and handlers publish to.
 type Shop struct {
 	service          *onceline.Service
-	orders, invoices *onceline.Topic[Order]
+	placed, invoices *onceline.Topic[Order]
+	cancelled        *onceline.Topic[Cancellation]
 	payments         *onceline.Topic[Payment]
 	sendMail         mailer
 }
@@ -43,22 +51,40 @@ type mailer func(ctx context.Context, idempotencyKey, customer string) error
 
 func newShop(s *onceline.Service, sendMail mailer) *Shop {
 	shop := &Shop{service: s, sendMail: sendMail}
-	shop.orders = onceline.NewTopic[Order](s, "shop.orders", onceline.Ordered())
-	shop.invoices = onceline.NewTopic[Order](s, "shop.invoices")
-	shop.payments = onceline.NewTopic[Payment](s, "shop.payments")
-	shop.orders.Handle("billing", shop.bill)
-	shop.orders.Handle("shipping", shop.ship)
+	keep := onceline.Keep(7 * 24 * time.Hour)
+	shop.placed = onceline.NewTopic[Order](s, "shop.orders", onceline.Ordered(), onceline.Type("placed"), keep)
+	shop.cancelled = onceline.NewTopic[Cancellation](s, "shop.orders", onceline.Ordered(), onceline.Type("cancelled"), keep)
+	shop.invoices = onceline.NewTopic[Order](s, "shop.invoices", keep)
+	shop.payments = onceline.NewTopic[Payment](s, "shop.payments", keep)
+
+	shop.placed.Handle("billing", shop.bill)
+	shop.cancelled.Handle("billing", shop.void)
+	shop.placed.Handle("shipping", shop.ship, onceline.IgnoreOtherTypes())
 	shop.payments.Handle("billing", shop.credit)
 	shop.invoices.HandleExternal("mail", shop.mail, onceline.Timeout(10*time.Second))
 	return shop
 }
 
+var errNoOrder = fmt.Errorf("%w: the request names no order", broker.ErrInvalid)
+
 func (shop *Shop) place(ctx context.Context, o Order) error {
+	if o.ID == "" {
+		return errNoOrder
+	}
 	return shop.service.InTx(ctx, func(tx *sql.Tx) error {
 		if _, err := tx.ExecContext(ctx, "INSERT INTO orders VALUES ($1) ON CONFLICT DO NOTHING", o.ID); err != nil {
 			return err
 		}
-		return shop.orders.Publish(ctx, tx, onceline.Event[Order]{ID: o.ID, Key: o.Customer, Value: o})
+		return shop.placed.Publish(ctx, tx, onceline.Event[Order]{ID: o.ID + ":placed", Key: o.Customer, Value: o})
+	})
+}
+
+func (shop *Shop) cancel(ctx context.Context, c Cancellation) error {
+	if c.Order == "" {
+		return errNoOrder
+	}
+	return shop.service.InTx(ctx, func(tx *sql.Tx) error {
+		return shop.cancelled.Publish(ctx, tx, onceline.Event[Cancellation]{ID: c.Order + ":cancelled", Key: c.Customer, Value: c})
 	})
 }
 
@@ -78,6 +104,11 @@ func (shop *Shop) bill(ctx context.Context, tx *sql.Tx, e onceline.Event[Order])
 	return shop.invoices.Publish(ctx, tx, e)
 }
 
+func (shop *Shop) void(ctx context.Context, tx *sql.Tx, e onceline.Event[Cancellation]) error {
+	_, err := tx.ExecContext(ctx, "DELETE FROM ledger WHERE order_id = $1 AND cents > 0", e.Value.Order)
+	return err
+}
+
 func (shop *Shop) ship(ctx context.Context, tx *sql.Tx, e onceline.Event[Order]) error {
 	_, err := tx.ExecContext(ctx, "INSERT INTO shipments VALUES ($1)", e.Value.ID)
 	return err
@@ -95,6 +126,7 @@ func (shop *Shop) mail(ctx context.Context, idempotencyKey string, e onceline.Ev
 func (shop *Shop) routes() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("POST /orders", acceptJSON(shop.place))
+	mux.Handle("POST /cancellations", acceptJSON(shop.cancel))
 	mux.Handle("POST /payments", acceptJSON(shop.pay))
 	return mux
 }

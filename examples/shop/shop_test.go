@@ -1,6 +1,7 @@
 package main
 
 import (
+	"crypto/rand"
 	"testing"
 
 	"github.com/onceline/onceline"
@@ -15,15 +16,15 @@ func must(t *testing.T, err error) {
 }
 
 func TestOrderIsBilledOnce(t *testing.T) {
-	s, err := onceline.Open(t.Context(), onceline.Config{Database: "sqlite://" + t.TempDir() + "/shop.db", Broker: "mem://test"})
+	s, err := onceline.Open(t.Context(), onceline.Config{Database: "sqlite://" + t.TempDir() + "/shop.db", Broker: "mem://" + rand.Text()})
 	must(t, err)
 	defer s.Close()
 	_, err = s.DB().Exec(schema)
 	must(t, err)
 
 	shop := newShop(s, nil)
-	bill := shop.orders.TestHandler("billing")
-	d := &broker.Delivery{Message: broker.Message{ID: "order-17", Body: []byte(`{"id": "order-17", "cents": 4200}`)}}
+	bill := shop.placed.TestHandler("billing")
+	d := &broker.Delivery{Message: broker.Message{ID: "order-17:placed", Body: []byte(`{"id": "order-17", "cents": 4200}`)}}
 	must(t, bill(t.Context(), d))
 	must(t, bill(t.Context(), d)) // a duplicate
 	var cents int

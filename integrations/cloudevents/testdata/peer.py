@@ -13,6 +13,7 @@ from datetime import UTC, datetime
 from types import ModuleType
 from typing import Any
 
+from cloudevents.core.base import BaseCloudEvent
 from cloudevents.core.bindings import amqp, http, kafka, rabbitmq
 from cloudevents.core.v1.event import CloudEvent
 
@@ -36,7 +37,7 @@ def payments(binding: ModuleType) -> list[Any]:
     return messages
 
 
-def from_attributes(attributes: dict[str, str], body: bytes) -> Any:
+def from_attributes(attributes: dict[str, str], body: bytes) -> BaseCloudEvent:
     return rabbitmq.from_rabbitmq_event(rabbitmq.RabbitMQMessage(attributes, attributes.get("content-type"), body))
 
 
@@ -83,8 +84,8 @@ def on_pubsub(address: str) -> list[Any]:
 def on_servicebus(address: str) -> list[Any]:
     from azure.servicebus import ServiceBusClient, ServiceBusMessage
 
-    def text(value: Any) -> Any:
-        return value.decode() if isinstance(value, bytes) else value
+    def text(value: object) -> str:
+        return value.decode() if isinstance(value, bytes) else str(value)
 
     login = "SharedAccessKeyName=RootManageSharedAccessKey;SharedAccessKey=none;UseDevelopmentEmulator=true;"
     events: list[Any] = []
@@ -117,7 +118,8 @@ def on_rabbitmq(address: str) -> list[Any]:
         for m in payments(rabbitmq):
             channel.basic_publish("payments", "", m.body, pika.BasicProperties(m.content_type, headers=m.headers))
 
-        for _, properties, body in channel.consume("invoices/peer", auto_ack=True):
+        deliveries: Any = channel.consume("invoices/peer", auto_ack=True)
+        for _, properties, body in deliveries:
             message = rabbitmq.RabbitMQMessage(properties.headers, properties.content_type, body)
             events.append(rabbitmq.from_rabbitmq_event(message))
             if len(events) == 2:
