@@ -88,6 +88,11 @@ type RelayOptions struct {
 	// Published, if not nil, is called after each Publish. It is called concurrently and must not
 	// block. Package dedup/otel provides one.
 	Published func(RelayPublish)
+	// Gate, if not nil, can pause the relay, which calls it before each turn and each Publish. While
+	// ok is false, no Publish begins, the messages stay in the outbox, and Drain returns. Otherwise
+	// the relay calls leave later. Until the result of a Publish has been recorded, at least one
+	// call of leave is outstanding. Gate is called concurrently and must not block.
+	Gate func() (leave func(), ok bool)
 }
 
 // RelayPublish describes one Publish call of a relay.
@@ -132,6 +137,9 @@ func (o RelayOptions) withDefaults(p broker.Publisher) RelayOptions {
 	}
 	if o.Rand == nil {
 		o.Rand = rand.Float64
+	}
+	if o.Gate == nil {
+		o.Gate = func() (func(), bool) { return func() {}, true }
 	}
 	return o
 }
@@ -257,6 +265,15 @@ func (r *Relay) withConnection(ctx context.Context, p relayhub.Priority, f func(
 		defer release()
 	}
 	return f()
+}
+
+// isPaused reports whether [RelayOptions].Gate is closed.
+func (r *Relay) isPaused() bool {
+	leave, ok := r.o.Gate()
+	if ok {
+		leave()
+	}
+	return !ok
 }
 
 func (r *Relay) failed(err error) {

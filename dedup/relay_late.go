@@ -186,8 +186,8 @@ func (t *turn) leaveInFlight(calls []*publishCall, returned <-chan *publishCall)
 }
 
 // finishLate starts a goroutine that records the results of the Publish calls that t has left in
-// flight. The caller must be one of the group's goroutines.
-func (x *relayRun) finishLate(t *turn) {
+// flight, and then calls leave. The caller must be one of the group's goroutines.
+func (x *relayRun) finishLate(t *turn, leave func()) {
 	// Copy the rows in flight, so that the rest of the batch can be freed.
 	late := &turn{r: t.r, ctx: t.ctx, hard: t.hard, run: x, stuck: map[int64]bool{}}
 	calls, returned, reason, began := t.late.calls, t.late.returned, t.late.reason, t.late.calls[0].began
@@ -225,6 +225,7 @@ func (x *relayRun) finishLate(t *turn) {
 		setOverdue() // before the worker's next turn
 	}
 	x.running.Go(func() {
+		defer leave()
 		for left := len(calls); left > 0; {
 			select {
 			case <-slow:

@@ -166,6 +166,10 @@ func (x *relayRun) leave(woken uint64) bool {
 // It raises woken to include the calls of wake that the turn has served.
 func (x *relayRun) step(storeFailures *int, woken *uint64) bool {
 	r := x.r
+	if r.isPaused() {
+		x.wakeAfter(relayhub.DefaultPoll)
+		return false
+	}
 	if err := r.connect(x.ctx); err != nil {
 		if errors.Is(err, broker.ErrClosed) && x.ctx.Err() == nil {
 			x.fail(fmt.Errorf("relay of %s: %w", r.topic, err))

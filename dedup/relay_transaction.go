@@ -231,7 +231,7 @@ func (t *turn) transact(rows []OutboxRow) {
 	t.decode(rows)
 	// Rows must not overtake an unreadable row of their key.
 	t.todo = slices.DeleteFunc(t.todo, func(i int) bool { return t.stuck[rows[i].Hash] })
-	if len(t.todo) == 0 {
+	if len(t.todo) == 0 || t.r.isPaused() {
 		return
 	}
 	t.wave = append(t.wave[:0], t.todo...)

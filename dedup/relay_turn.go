@@ -51,6 +51,11 @@ type turn struct {
 // for rows beginning with the lane first. run is nil in Drain, which always passes the same lane.
 func (r *Relay) turn(ctx, hard context.Context, first int, run *relayRun) *turn {
 	t := &turn{r: r, run: run, ctx: ctx, hard: hard}
+	leave, ok := r.o.Gate()
+	if !ok {
+		return t
+	}
+
 	length := r.o.PublishTimeout / 2
 	if r.o.Window > 0 {
 		length = min(length, r.o.Window/4) // leaves time for every first attempt
@@ -92,7 +97,9 @@ func (r *Relay) turn(ctx, hard context.Context, first int, run *relayRun) *turn 
 	}
 	t.judgeBroker(t.began)
 	if t.late != nil {
-		run.finishLate(t)
+		run.finishLate(t, leave)
+	} else {
+		leave()
 	}
 	return t
 }
@@ -181,7 +188,7 @@ func outlive(ctx context.Context, by time.Duration) (_ context.Context, end func
 // stores each row's result in t.fates.
 func (t *turn) send(rows []OutboxRow) {
 	t.decode(rows)
-	for len(t.todo) > 0 && !t.broken && t.closed == nil && t.late == nil && t.ctx.Err() == nil && time.Now().Before(t.until) {
+	for len(t.todo) > 0 && !t.broken && t.closed == nil && t.late == nil && t.ctx.Err() == nil && time.Now().Before(t.until) && !t.r.isPaused() {
 		t.pickWave()
 		if len(t.wave) == 0 {
 			continue
