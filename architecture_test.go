@@ -87,7 +87,7 @@ var rules = []struct{ packages, imports string }{
 	{"pipeline/otel", "pipeline external"},
 	{"deadletter", "bridge broker internal/grace internal/redrive"},
 
-	{"internal/console", "broker deadletter dedup internal/failed internal/find internal/urltext"},
+	{"internal/console", "broker deadletter dedup internal/roster internal/failed internal/find internal/urltext"},
 	{"internal/find", "internal/failed internal/kept internal/roster internal/sleep internal/sqltable internal/warning"},
 	{"internal/dburl", "internal/urltext"},
 	{"internal/dburl/pgurl", "external"},
@@ -96,7 +96,8 @@ var rules = []struct{ packages, imports string }{
 	{"internal/sqlstore", "broker dedup"},
 	{"internal/pgxhook", "internal/sqlstore"},
 	{"internal/engine", "broker broker/driver dedup internal/failed internal/origin internal/receiveloop internal/sleep internal/warning"},
-	{"internal/failed internal/kept internal/roster", "broker dedup internal/sleep internal/sqlstore internal/sqltable internal/warning"},
+	{"internal/roster", "broker dedup internal/sleep internal/sqlstore internal/sqltable internal/warning external"},
+	{"internal/failed internal/kept", "broker dedup internal/sleep internal/sqlstore internal/sqltable internal/warning"},
 	{"internal/reconcile", "broker broker/cloudevents internal/failed internal/kept internal/roster"},
 	{"internal/sqltable", "broker dedup internal/sleep internal/sqlstore"},
 	{"internal/entities internal/redrive internal/transfer", "broker"},

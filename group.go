@@ -10,6 +10,7 @@ import (
 	dedupotel "github.com/onceline/onceline/dedup/otel"
 	"github.com/onceline/onceline/internal/engine"
 	"github.com/onceline/onceline/internal/failed"
+	"github.com/onceline/onceline/internal/roster"
 )
 
 // group is a declared consumer group. The service's mutex guards it until Run is called.
@@ -17,9 +18,9 @@ type group struct {
 	name     string
 	entity   broker.Entity
 	settings groupSettings
-	handlers []*handler  // at least one, and at most one for each type
-	gate     engine.Gate // may be nil
+	handlers []*handler // at least one, and at most one for each type
 
+	gate       *roster.Gate  // nil until Run is called
 	router     *router       // nil until Run is called
 	engine     *engine.Group // nil until Run is called
 	subscribed atomic.Bool

@@ -58,6 +58,11 @@ func (s *Service) Run(ctx context.Context) error {
 		return fmt.Errorf("onceline: %w", err)
 	}
 	defer unregister()
+	stopHeartbeat, err := s.startHeartbeat(ctx)
+	if err != nil {
+		return err
+	}
+	defer stopHeartbeat()
 	if !s.config.Store.NoMaintenance {
 		expirers := []dedup.Expirer{s.table}
 		if s.config.DB != nil { // otherwise dedup.Open maintains the store
@@ -95,6 +100,7 @@ func (s *Service) beginRun(stop context.CancelCauseFunc) error {
 		return s.invalid
 	}
 
+	s.createGatesLocked()
 	for _, t := range s.topics {
 		for _, g := range t.groups {
 			g.addToEngine(s)
@@ -153,6 +159,9 @@ func (r *run) trySetUp(ctx context.Context, step func(ctx context.Context) error
 func (r *run) runBroker(ctx context.Context) error {
 	if err := r.setUp(ctx, "connect to the broker", r.link.connect); err != nil {
 		return err
+	}
+	if !r.member.AwaitReady(ctx) { // until then, a delivery would only be stored
+		return nil
 	}
 	conn, _ := r.link.current()
 	r.reportSetUpWarnings(ctx, conn)

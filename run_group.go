@@ -44,6 +44,8 @@ func (r *run) consume(ctx context.Context, conn broker.Conn, g *group, e broker.
 	if e == g.entity {
 		g.subscribed.Store(true)
 		defer g.subscribed.Store(false)
+		g.gate.SetSubscribed(true)
+		defer g.gate.SetSubscribed(false)
 	}
 	return broker.Consume(ctx, receiver, g.router.withFinalKey(e, h), r.consumeOptions(g, workers))
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/internal/roster"
 	"github.com/onceline/onceline/internal/sleep"
 )
 
@@ -35,7 +36,9 @@ func (r *run) runRelays(ctx context.Context) error {
 func (s *Service) configureRelay(name string, o *dedup.RelayOptions) bool {
 	t := s.topics[name]
 	if t != nil {
-		o.ResendAfterWindow, o.Published = !t.noResend, s.telemetry.stores.Published(name)
+		o.ResendAfterWindow = !t.noResend
+		o.Published = s.telemetry.stores.Published(name)
+		o.Gate = s.member.Gate(roster.Target{Topic: name}).Enter
 	}
 	return t != nil
 }

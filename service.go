@@ -75,6 +75,8 @@ type Service struct {
 	telemetry *telemetry
 	relays    *dedup.Relays
 	engine    *engine.Engine
+	live      *roster.Live
+	member    *roster.Member // nil until Run is called
 	// If the role can't use their tables, roster and kept are nil, and the errors give the reason.
 	roster           *roster.Roster
 	kept             *kept.Table
@@ -160,6 +162,9 @@ func (s *Service) open(ctx context.Context) (err error) {
 	}
 	s.report(s.table.Warning())
 	if err := s.openRecords(ctx); err != nil {
+		return err
+	}
+	if err := s.openLive(ctx); err != nil {
 		return err
 	}
 	s.table.StartPipelining()

@@ -18,6 +18,7 @@ import (
 	"github.com/onceline/onceline/conformance/report"
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/otel"
+	"github.com/onceline/onceline/internal/roster"
 )
 
 type relayFlags struct {
@@ -57,6 +58,8 @@ lists, corrects, releases and drops held and parked messages. If all consumers h
 With --transactor ID the relay publishes in Kafka transactions, which is exactly once for
 read-committed consumers after any crash. The ID must be unique to this relay. Only one relay
 may then serve the topic; a newly started one takes over.
+
+In a service's database, the relay obeys "onceline pause --sending".
 
 The relay runs until interrupted. The broker and the database must be reachable at the start;
 later outages are retried. --metrics serves Prometheus metrics at http://HOST:PORT/metrics
@@ -164,12 +167,16 @@ func (f *relayFlags) run(ctx context.Context, stdout, stderr io.Writer) error {
 	o := dedup.RelayOptions{Workers: f.workers, Batch: f.batch, Poll: f.poll, Window: f.window, Pass: f.pass, StopTimeout: f.within,
 		ResendAfterWindow: f.resend, ErrorHook: func(err error) { log.Printf("onceline: %v", err) }}
 	numbers := cli.NewWriter(stdout)
-	telemetry, stopMetrics, err := f.serveMetrics(log)
+	member, err := f.newMember(ctx, box, log)
+	if err != nil {
+		return err
+	}
+	telemetry, stopMetrics, err := f.serveMetrics(member, log)
 	if err != nil {
 		return err
 	}
 	defer stopMetrics()
-	r, err := f.newRelay(ctx, box, conn, o, telemetry, numbers)
+	r, err := f.newRelay(ctx, box, conn, o, member, telemetry, numbers)
 	if err != nil {
 		return err
 	}
@@ -208,11 +215,13 @@ func (f *relayFlags) run(ctx context.Context, stdout, stderr io.Writer) error {
 			}
 		})
 	}
+	stopHeartbeat := member.Start(ctx)
 	if f.once {
-		_, err = r.Drain(ctx)
+		err = drain(ctx, r, member, log)
 	} else {
 		err = r.Run(ctx)
 	}
+	stopHeartbeat()
 	stop()
 	printer.Wait()
 	end, done := context.WithTimeout(context.WithoutCancel(ctx), cli.CloseTimeout)
@@ -232,7 +241,7 @@ func (f *relayFlags) run(ctx context.Context, stdout, stderr io.Writer) error {
 }
 
 // serveMetrics serves metrics until stop is called. Without --metrics, t is nil.
-func (f *relayFlags) serveMetrics(log *cli.Writer) (t *otel.Telemetry, stop func(), err error) {
+func (f *relayFlags) serveMetrics(member *roster.Member, log *cli.Writer) (t *otel.Telemetry, stop func(), err error) {
 	if f.metrics == "" {
 		return nil, func() {}, nil
 	}
@@ -241,7 +250,10 @@ func (f *relayFlags) serveMetrics(log *cli.Writer) (t *otel.Telemetry, stop func
 	if err != nil {
 		return nil, nil, cli.Failed(fmt.Errorf("--metrics: %w", err))
 	}
-	t, err = otel.New(otel.WithMeterProvider(m), otel.WithErrorHook(failed))
+	_, err = member.ExportPauses(m.Meter("github.com/onceline/onceline")) // closing m unregisters it
+	if err == nil {
+		t, err = otel.New(otel.WithMeterProvider(m), otel.WithErrorHook(failed))
+	}
 	if err != nil {
 		return nil, nil, cli.Failed(errors.Join(err, m.Close(context.Background())))
 	}

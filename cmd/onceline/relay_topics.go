@@ -11,6 +11,7 @@ import (
 	"github.com/onceline/onceline/cmd/onceline/internal/database"
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/otel"
+	"github.com/onceline/onceline/internal/roster"
 )
 
 // commandRelay is the relay of one topic or of all topics.
@@ -25,14 +26,16 @@ type commandRelay interface {
 }
 
 // newRelay creates the relay that the flags select. t is nil without --metrics.
-func (f *relayFlags) newRelay(ctx context.Context, box *database.Outbox, conn broker.Conn, o dedup.RelayOptions, t *otel.Telemetry, numbers *cli.Writer) (commandRelay, error) {
+func (f *relayFlags) newRelay(ctx context.Context, box *database.Outbox, conn broker.Conn, o dedup.RelayOptions, member *roster.Member, t *otel.Telemetry, numbers *cli.Writer) (commandRelay, error) {
 	if f.allTopics {
 		return allTopics{box: box, except: f.except, Relays: dedup.NewRelays(box.DB, conn, o, func(topic string, o *dedup.RelayOptions) bool {
 			o.Published = f.published(topic, t, numbers)
+			o.Gate = member.Gate(roster.Target{Topic: topic}).Enter
 			return !slices.Contains(f.except, topic)
 		})}, nil
 	}
 	o.Published = f.published(f.topic, t, numbers)
+	o.Gate = member.Gate(roster.Target{Topic: f.topic}).Enter
 	if box.Listener != nil && !f.once {
 		o.Listen = box.Listener(f.topic)
 	}

@@ -98,6 +98,7 @@ func (f *schemaFlags) printServiceTables(w io.Writer, database string) {
 	fmt.Fprintf(w, "-- Onceline's table of failed messages, version 1\n\n%s", failed.Schema(dialect, prefix))
 	fmt.Fprintf(w, "\n-- Onceline's table of kept events, version 1\n\n%s", kept.Schema(dialect, prefix))
 	fmt.Fprintf(w, "\n-- Onceline's record of the running services, version 1\n\n%s", roster.Schema(dialect, prefix))
+	fmt.Fprintf(w, "\n-- Onceline's tables for replicas and pauses, version 1\n\n%s", roster.LiveSchema(dialect, prefix))
 }
 
 func printMigrations(w io.Writer, steps []dedup.Migration) {

@@ -225,7 +225,7 @@ func (h *heartbeat) survey(ctx context.Context, q sqlstore.Querier, pauses Pause
 	for _, r := range replicas {
 		if r.Silence >= forgetAfter {
 			_, err := h.replicas.Exec(ctx, q, "DELETE FROM {table} WHERE id = ? AND heartbeat <= {now} - ?", r.id, forgetAfter.Microseconds())
-			if err != nil {
+			if err != nil && !LacksAccess(h.explain(err)) {
 				return err
 			}
 		}

@@ -127,6 +127,11 @@ func (s *State) IsRunning(t Target) bool {
 	return slices.ContainsFunc(s.Replicas, func(r Replica) bool { return r.Runs(t) })
 }
 
+// Running returns the replicas that a pause of t concerns.
+func (s *State) Running(t Target) []Replica {
+	return slices.DeleteFunc(slices.Clone(s.Replicas), func(r Replica) bool { return !r.Runs(t) })
+}
+
 // Targets returns each topic and group that the database knows, sorted by name.
 func (s *State) Targets() (all []Target) {
 	for t := range s.brokers {
