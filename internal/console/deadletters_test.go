@@ -238,7 +238,7 @@ func TestVanishedAndUncertainMessagesAreReported(t *testing.T) {
 func TestScanThatWritesIsAnnouncedAndNeedsConsentIfReadOnly(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		const warning = "publishes every message that it reads to the end of the queue"
-		for _, scheme := range []string{"rabbitmq", "rabbitmq+tls", "amqp", "AMQPS"} {
+		for _, scheme := range []string{"republishing", "REPUBLISHING+tls"} {
 			r := newRig(t, console.Options{Brokers: []console.Broker{{Name: "mq", Scheme: scheme}}})
 			scans := 0
 			r.inspector.scan = func(context.Context, broker.DeadLetterScan) error { scans++; return nil }
@@ -249,7 +249,7 @@ func TestScanThatWritesIsAnnouncedAndNeedsConsentIfReadOnly(t *testing.T) {
 				t.Errorf("%s: %d scans, and the log is %s", scheme, scans, r.logged())
 			}
 		}
-		r := newRig(t, console.Options{AllowChanges: true, Brokers: []console.Broker{{Name: "mq", Scheme: "rabbitmq"}}})
+		r := newRig(t, console.Options{AllowChanges: true, Brokers: []console.Broker{{Name: "mq", Scheme: "republishing"}}})
 		r.get(deadPage).want(200, warning, "!checkbox")
 		r.post(scanPath, "").want(200, "found no dead letters")
 		newRig(t, console.Options{}).get(deadPage).want(200, "!end of the queue")
@@ -258,7 +258,7 @@ func TestScanThatWritesIsAnnouncedAndNeedsConsentIfReadOnly(t *testing.T) {
 
 func TestConfirmationStatesTheEffectOnOtherMessages(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		for scheme, want := range map[string]string{"kafka": "Other groups of this topic receive these copies", "amqp": "other dead letters", "nats": "!copies"} {
+		for scheme, want := range map[string]string{"republishing": "also affects other dead letters", "mem": "!also affects"} {
 			r := newRig(t, console.Options{AllowChanges: true, Brokers: []console.Broker{{Name: "b", Scheme: scheme}}})
 			r.deadLetter("bad", "a")
 			list := r.post(scanPath, "")

@@ -116,7 +116,7 @@ func TestQueriesAreLimitedWhileAPageIsOpen(t *testing.T) {
 // A count costs up to 32 of the 1,000 credits that a Standard namespace has each second.
 func TestOverviewLeavesServiceBusCreditsToTheServices(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		r := newRig(t, console.Options{Brokers: []console.Broker{{Name: "bus", Scheme: "servicebus"}}})
+		r := newRig(t, console.Options{Brokers: []console.Broker{{Name: "bus", Scheme: "metered"}}})
 		var queries atomic.Int64
 		r.inspector.list = func(context.Context) (groups []broker.Entity, _ error) {
 			for i := range 50 {

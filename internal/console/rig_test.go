@@ -14,10 +14,7 @@ import (
 	"testing"
 	"time"
 
-	_ "github.com/onceline/onceline/adapters/kafka"
 	"github.com/onceline/onceline/adapters/memory"
-	_ "github.com/onceline/onceline/adapters/rabbitmq"
-	_ "github.com/onceline/onceline/adapters/servicebus"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/deadletter"
 	"github.com/onceline/onceline/internal/console"

@@ -75,3 +75,17 @@ func TestAdaptersKeepTheSettingsOfAService(t *testing.T) {
 		}
 	}
 }
+
+func TestAdaptersDeclareWhatTheirInspectionsCost(t *testing.T) {
+	for _, scheme := range []string{"rabbitmq", "rabbitmq+tls", "amqp", "amqps"} {
+		if traits := broker.TraitsOf(scheme); !strings.Contains(traits.ScanWarning, "end of the queue") || !strings.Contains(traits.RemovalWarning, "other dead letters") {
+			t.Errorf("%s has the warnings %q and %q", scheme, traits.ScanWarning, traits.RemovalWarning)
+		}
+	}
+	if warning := broker.TraitsOf("kafka").RemovalWarning; !strings.Contains(warning, "Other groups of this topic receive these copies") {
+		t.Errorf("Kafka has the warning %q", warning)
+	}
+	if broker.TraitsOf("servicebus").BacklogPause == 0 {
+		t.Error("Service Bus has no pause between backlog queries")
+	}
+}
