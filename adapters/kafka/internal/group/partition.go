@@ -23,6 +23,9 @@ type partition struct {
 	next      int64            // the offset that the next poll should begin with; -1: unknown
 	hold      *Inputs          // inputs of an open transaction, which block plain commits
 
+	fetched       bool  // a poll has returned records of this assignment
+	deletedBefore int64 // the end of the offsets that were reported as deleted
+
 	backlog     int   // its part of Receiver.backlog
 	resumeBelow int   // the backlog at which a paused partition resumes; 0: not paused
 	stuckAt     int64 // the oldest unsettled offset at the last checkPausedLocked; -1: none

@@ -71,6 +71,7 @@ func (r *Receiver) adjustStartOffsets(_ context.Context, m map[string]map[int32]
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	var resumed []*partition
 	for id, p := range r.parts {
 		if p.placed {
 			continue
@@ -79,6 +80,7 @@ func (r *Receiver) adjustStartOffsets(_ context.Context, m map[string]map[int32]
 		offset, known := starts[id]
 		if at := offset.EpochOffset().Offset; known && at >= 0 {
 			p.next = at
+			resumed = append(resumed, p)
 		} else if !known || r.ends != nil {
 			// Any offset will do, because it only creates a cursor for the later seek. If the
 			// seek happens before franz-go installs this offset, franz-go uses the seek's
@@ -86,6 +88,9 @@ func (r *Receiver) adjustStartOffsets(_ context.Context, m map[string]map[int32]
 			starts[id] = kgo.NewOffset().At(0)
 			r.suspendLocked(p)
 		}
+	}
+	if len(resumed) > 0 {
+		r.tasks.Go(func() { r.checkLogStarts(resumed) })
 	}
 	return map[string]map[int32]kgo.Offset{r.topic: starts}, nil
 }
@@ -315,10 +320,9 @@ func (r *Receiver) checkContinuityLocked(p *partition, fetched *kgo.FetchPartiti
 			p = r.renewEpochLocked(p) // the tracked offsets belong to the old log
 		}
 	case min(first, fetched.LogStartOffset) > p.next:
-		last := min(first, fetched.LogStartOffset) - 1
-		r.cluster.Warn(&r.Monitor, broker.Errorf(broker.ErrDropped, nil,
-			"receive from %s: offsets %d to %d of partition %d (%d in all) were deleted before they were read; check the topic's retention", r.name, p.next, last, p.id, last-p.next+1))
+		r.noteDeletedLocked(p, min(first, fetched.LogStartOffset))
 	}
+	p.fetched = true
 	p.next = fetched.Records[len(fetched.Records)-1].Offset + 1
 	return p
 }

@@ -59,6 +59,7 @@ type Receiver struct {
 	interrupt context.CancelFunc // ends that poll
 	locating  bool               // locateSuspended is running
 	pollErr   error              // for the next Receive
+	deleted   []error            // warnings for the next Receive
 	closing   bool
 	transacts bool          // a transaction has had inputs from this receiver
 	markers   bool          // commitMarkersLocked has a commit waiting to start
@@ -298,6 +299,7 @@ func (r *Receiver) handleFetchErrorLocked(before error, p *kgo.FetchPartition) e
 func (r *Receiver) Receive(ctx context.Context, limit int, out *driver.Batch) error {
 	for {
 		r.mu.Lock()
+		r.reportDeletedLocked()
 		due := r.tracker.Promote()
 		r.deliverLocked(limit, out)
 		if out.Len() > 0 {

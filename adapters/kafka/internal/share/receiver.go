@@ -56,6 +56,7 @@ type Receiver struct {
 	kept        []*acquired // records to redeliver locally; see nearLimit
 	joined      bool        // the group has accepted this member at some time
 	fetchErr    error
+	deleted     error     // a warning for the first Receive, when the application watches for errors
 	heldUntil   time.Time // latest end of a delivery's lease
 	held        int       // unsettled deliveries; valid until heldUntil
 	renews      bool      // the broker supports lease renewal (KIP-1222)
@@ -124,6 +125,7 @@ func Open(ctx context.Context, c *client.Cluster, producers *producer.Pool, s cl
 		moved:       make(chan struct{}, 1),
 	}
 	r.limit, _ = deliveryLimit(ctx, c, groupConfig(ctx, c, s.Group))
+	r.deleted = r.findDeleted(ctx)
 	r.life, r.stop = context.WithCancel(context.Background())
 	cl, err := kgo.NewClient(c.Options(
 		kgo.WithContext(r.life),
@@ -164,6 +166,10 @@ func checkSupport(ctx context.Context, c *client.Cluster) error {
 func (r *Receiver) Receive(ctx context.Context, max int, out *driver.Batch) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.deleted != nil {
+		r.cluster.Warn(&r.Monitor, r.deleted)
+		r.deleted = nil
+	}
 	r.want = max
 	defer func() { r.want = 0 }()
 	for {

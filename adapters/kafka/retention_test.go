@@ -1,0 +1,63 @@
+package kafka
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	at "github.com/onceline/onceline/adapters/internal/adaptertest"
+	"github.com/onceline/onceline/broker"
+)
+
+func TestDeletedRecordsAreReportedWithoutANewRecord(t *testing.T) {
+	t.Parallel()
+	for _, mode := range []string{"group", "share"} {
+		t.Run(mode, func(t *testing.T) {
+			t.Parallel()
+			_, conn := emulated(t, mode)
+			reportsOnlyUnreadRecords(t, conn)
+		})
+	}
+}
+
+func TestLocalDeletedRecordsAreReportedWithoutANewRecord(t *testing.T) {
+	for _, mode := range []string{"group", "share"} {
+		t.Run(mode, func(t *testing.T) { reportsOnlyUnreadRecords(t, dialURL(t, local(t).URL()+"?mode="+mode)) })
+	}
+}
+
+func reportsOnlyUnreadRecords(t *testing.T, conn broker.Conn) {
+	e := broker.Entity{Topic: newTopic(t, conn, nil)}
+	e.Group = "billing-" + e.Topic
+	at.Ensure(t, conn, e)
+	p, heard := at.OpenPublisher(t, conn, e.Topic), at.WatchErrors(t, conn)
+	consume := func(n int) {
+		r := at.Subscribe(t, conn, e)
+		at.Ack(t, at.Receive(t, r, n)...)
+		closeNow(t, r)
+	}
+
+	at.Publish(t, p, messages(4, 0)...)
+	deleteRecords(t, conn, e.Topic, 2) // before the group's first start
+	consume(2)
+	deleteRecords(t, conn, e.Topic, 4) // after it has acked them
+	at.Publish(t, p, messages(1, 4)...)
+	consume(1)
+	if errs := heard.Of(broker.ErrDropped); len(errs) > 0 {
+		t.Fatalf("false alarms: %v", errs)
+	}
+
+	at.Publish(t, p, messages(3, 5)...)
+	deleteRecords(t, conn, e.Topic, 8)
+	r := at.Subscribe(t, conn, e)
+	at.Eventually(t, "ErrDropped", func() bool {
+		at.TryReceive(t, r, 1, 100*time.Millisecond)
+		return len(heard.Of(broker.ErrDropped)) > 0
+	})
+	at.Publish(t, p, messages(1, 8)...)
+	wantIDs(t, r, "m-8")
+	errs := heard.Of(broker.ErrDropped)
+	if text := errs[0].Error(); len(errs) != 1 || !strings.Contains(text, "(3 in all)") && !strings.Contains(text, "at least 3 ") {
+		t.Errorf("got %v, want one report of 3 offsets", errs)
+	}
+}

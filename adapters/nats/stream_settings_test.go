@@ -1,0 +1,83 @@
+package nats
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+
+	at "github.com/onceline/onceline/adapters/internal/adaptertest"
+	"github.com/onceline/onceline/broker"
+)
+
+func newGroup() broker.Entity {
+	return broker.Entity{Topic: fmt.Sprintf("t%d.orders", names.Add(1)), Group: "billing"}
+}
+
+func wantReplicas(t *testing.T, c broker.Conn, topic string, want int) {
+	t.Helper()
+	if cfg, err := connOf(t, c).streamConfigOf(guard(t), topic); err != nil || cfg.Replicas != want {
+		t.Errorf("%s has %d replicas, want %d; error: %v", topic, cfg.Replicas, want, err)
+	}
+}
+
+func TestEnsureWarnsOfSettingsThatAStreamLacks(t *testing.T) {
+	t.Parallel()
+	const settings = "?max-bytes=100000&max-age=1h&schedules=true"
+	old, fresh := newGroup(), newGroup()
+	fresh.DeadLetter = fresh.Topic + "-dead"
+	at.WantEnsureWarnings(t, dialShared(t), old)
+
+	at.WantEnsureWarnings(t, dialTo(t, shared.ClientURL()+settings), fresh)
+	at.WantEnsureWarnings(t, dialTo(t, shared.ClientURL()+settings), old, "max-bytes=100000", "max-age=1h", "schedules=true")
+	at.WantEnsureWarnings(t, dialTo(t, shared.ClientURL()+"?max-age=2h"), fresh, "has max-age 1h0m0s")
+
+	old.DefaultParameters = "max-age"
+	at.WantEnsureWarnings(t, dialTo(t, shared.ClientURL()+"?max-age=2h"), old)
+}
+
+func TestDurableStreamOnASingleServerHasOneReplica(t *testing.T) {
+	t.Parallel()
+	c, e := dialShared(t), newGroup()
+	e.Durable = true
+	at.WantEnsureWarnings(t, c, e)
+	wantReplicas(t, c, e.Topic, 1)
+}
+
+func TestDurableStreamInAClusterHasThreeReplicas(t *testing.T) {
+	t.Parallel()
+	url := cluster(t)[0].ClientURL()
+	c, old, fresh := dialTo(t, url), newGroup(), newGroup()
+	untilAvailable(t, func(ctx context.Context) error { return dialTo(t, url, Replicas(3)).Ensure(ctx, newGroup()) })
+	at.WantEnsureWarnings(t, c, old)
+	wantReplicas(t, c, old.Topic, 1)
+
+	old.Durable, fresh.Durable = true, true
+	at.WantEnsureWarnings(t, c, fresh)
+	wantReplicas(t, c, fresh.Topic, 3)
+	at.WantEnsureWarnings(t, c, old, "replicas 1 in a larger cluster")
+	at.WantEnsureWarnings(t, dialTo(t, url, Replicas(1)), old)
+	at.WantErr(t, dialTo(t, url, Replicas(3)).Ensure(guard(t), old), broker.ErrConflict)
+}
+
+func TestGroupsAreCountedOnlyWithInterestRetention(t *testing.T) {
+	t.Parallel()
+	c, e := dialShared(t, Interest()), newGroup()
+	e.Ordered, e.Partitions = true, 4
+	want := func(groups int, kind error) {
+		t.Helper()
+		if n, err := connOf(t, c).CountGroups(guard(t), e); n != groups || !errors.Is(err, kind) {
+			t.Errorf("got %d groups and %v, want %d and %v", n, err, groups, kind)
+		}
+	}
+
+	want(0, broker.ErrNotFound)
+	at.Ensure(t, c, broker.Entity{Topic: e.Topic, FanOut: true, Partitions: 4})
+	want(0, nil)
+	at.Ensure(t, c, e)
+	want(1, nil)
+
+	e = newGroup()
+	at.Ensure(t, dialShared(t), e)
+	want(0, broker.ErrUnsupported)
+}
