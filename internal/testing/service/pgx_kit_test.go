@@ -7,6 +7,7 @@ import (
 	"errors"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -54,7 +55,7 @@ func (y *system) openPgx(configure ...func(*pgxpool.Config)) pgxReplica {
 }
 
 func (y *system) withTopics(s *onceline.Service, pool *pgxpool.Pool) pgxReplica {
-	return pgxReplica{s, y, pool, onceline.NewTopic[string](s, "orders", onceline.Ordered()), onceline.NewTopic[string](s, "invoices")}
+	return pgxReplica{s, y, pool, onceline.NewTopic[string](s, "orders", onceline.Ordered()), onceline.NewTopic[string](s, "invoices", onceline.Keep(time.Hour))}
 }
 
 // onEachPgxService runs a test for each way to open a service that supports pgx handlers.

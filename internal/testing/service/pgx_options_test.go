@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -37,6 +38,27 @@ func TestPgxHandlersGetTheirEventTypes(t *testing.T) {
 			equal(t, "effects", y.applied(""), "bill placed a a", "refund cancelled b b")
 		})
 	}
+}
+
+func TestPgxPublishKeepsCopiesWithoutARoundTrip(t *testing.T) {
+	y := newSystem(t, "postgres")
+	wire := y.tap()
+	r := y.openPgx()
+	payments := onceline.NewTopic[string](r.Service, "payments", onceline.Keep(time.Hour))
+	work := func(ctx context.Context, tx pgx.Tx, _ event) error {
+		wantError(t, "the savepoint", pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error {
+			return errors.Join(publishPgx(ctx, tx, payments, "refused"), errRefused)
+		}), errRefused)
+		return publishPgx(ctx, tx, payments, "kept")
+	}
+	check(t, r.try("billing", work))
+	check(t, pgx.BeginFunc(t.Context(), r.pool, func(tx pgx.Tx) error { return work(t.Context(), tx, event{}) }))
+	equal(t, "copies, and those of the committed events", []int{y.count("onceline_kept"), y.count("onceline_kept WHERE id = 'kept'")}, 2, 2)
+
+	wire.clear()
+	check(t, pgx.BeginFunc(t.Context(), r.pool, func(tx pgx.Tx) error { return publishPgx(t.Context(), tx, payments, numbered("a", 40)...) }))
+	wire.wantRoundTrips(t, "onceline_kept", 3) // BEGIN, the events with their copies, and COMMIT
+	equal(t, "copies", []int{y.count("onceline_kept")}, 42)
 }
 
 func TestMiddlewareSharesThePgxHandlersTransaction(t *testing.T) {
