@@ -238,7 +238,7 @@ func (s *Service) release() (err error) {
 	if s.db == nil {
 		return err
 	}
-	if s.config.DB == nil || s.table != nil && s.table.Store().OwnsDB {
+	if s.config.DB == nil || s.table != nil && s.table.SQL().OwnsDB {
 		return errors.Join(err, s.db.Close())
 	}
 	if statements, ok := s.db.SQLStore.(io.Closer); ok {

@@ -92,7 +92,7 @@ func (e *Engine) callOrAbandon(ctx context.Context, tx *sql.Tx, f func() error) 
 	case <-time.After(max(time.Until(deadline), 0) + leaseMargin/2):
 	}
 	if tx != nil {
-		e.Table.Store().Revoke(tx)
+		e.Table.SQL().Revoke(tx)
 		_ = tx.Rollback() // even if it fails, f can no longer write to a transaction that others share
 	}
 	return errHangs
