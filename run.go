@@ -44,11 +44,10 @@ type run struct {
 func (s *Service) Run(ctx context.Context) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	if err := s.beginRun(stop); err != nil {
+	if err := s.beginRun(ctx, stop); err != nil {
 		return err
 	}
 	defer s.running.Done()
-	s.stopping = ctx
 	var groups []*group
 	for _, t := range s.topics {
 		groups = append(groups, t.groups...)
@@ -88,7 +87,7 @@ func (s *Service) Run(ctx context.Context) error {
 	return r.err
 }
 
-func (s *Service) beginRun(stop context.CancelCauseFunc) error {
+func (s *Service) beginRun(ctx context.Context, stop context.CancelCauseFunc) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -106,6 +105,7 @@ func (s *Service) beginRun(stop context.CancelCauseFunc) error {
 			g.addToEngine(s)
 		}
 	}
+	s.stopping = ctx
 	s.stop = stop
 	s.running.Add(1)
 	return nil

@@ -58,6 +58,9 @@ func (o publisherOpener) OpenPublisher(ctx context.Context, name string, options
 	}
 	conn, _ := o.s.link.current()
 	p, err := conn.OpenPublisher(ctx, name, append(options, broker.AssumeSettings(t.entity))...)
+	if err == nil {
+		p = recordingPublisher{p, name, &o.s.sent}
+	}
 	if err == nil && p.Limits().Body > 0 {
 		t.limits.Store(new(p.Limits()))
 	}

@@ -84,6 +84,7 @@ type Service struct {
 	// published maps each open *sql.Tx of the service to a *sync.Map of the topics that it has
 	// published to.
 	published sync.Map
+	sent      recentEvents
 
 	stopping context.Context // Run sets it; it ends when Run begins to stop
 	running  sync.WaitGroup

@@ -24,6 +24,8 @@ func (g *Group) attempt(wait context.Context, w *worker, row *failed.Row) (outco
 		return dedup.Unknown, errGateClosed
 	}
 	defer leave()
+	g.counters.begun.Add(1)
+	defer g.counters.ended.Add(1)
 
 	began := time.Now()
 	c := &call{e: g.e, gate: g.Gate, Handler: g.handlerOf(&row.Message), row: row}

@@ -13,6 +13,7 @@ import (
 
 // counters has the counts that the group's inboxes don't know.
 type counters struct {
+	begun, ended                                     atomic.Uint64 // attempts
 	applied, postponed, retried, poisoned, exhausted atomic.Uint64
 	late, suspectIDs                                 atomic.Uint64
 }
@@ -30,6 +31,13 @@ func (g *Group) countIfLate(m *broker.Message) {
 	if !m.Time.IsZero() && time.Since(m.Time) > g.e.DB.Window() {
 		g.counters.late.Add(1)
 	}
+}
+
+// Activity returns the number of attempts that have begun, and whether an event is being handled.
+func (g *Group) Activity() (attempts uint64, isBusy bool) {
+	ended := g.counters.ended.Load()
+	begun := g.counters.begun.Load()
+	return begun, begun != ended || g.delivered.len() > 0
 }
 
 // Stats returns the counts of the group, in the form of those of one inbox.
