@@ -59,7 +59,7 @@ func (c slowTransit) OpenReceiver(ctx context.Context, name string, options ...b
 
 type slowReceiver struct{ broker.Receiver }
 
-func (r slowReceiver) Receive(ctx context.Context, limit int) ([]*broker.Delivery, error) {
+func (r slowReceiver) Receive(ctx context.Context, limit int) ([]broker.Delivery, error) {
 	deliveries, err := r.Receiver.Receive(ctx, limit)
 	time.Sleep(3 * time.Second)
 	return deliveries, err
