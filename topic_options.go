@@ -91,9 +91,9 @@ func unmarshalDefault(body []byte, value any) error {
 }
 
 // IDFrom takes the ID of a received event from a header or the body, for a producer that doesn't
-// use Onceline. id must return the same value for every copy, and must not change m. If it returns
-// "" or panics, the ID is unchanged, and [Config].ErrorHook gets a warning. It is also called for a
-// dead letter without an ID that is retried.
+// use Onceline. id must return the same value for every copy. If it returns "" or panics, the ID is
+// unchanged, and [Config].ErrorHook gets a warning. It is also called for a dead letter without an
+// ID that is retried.
 //
 // id gets the message as it has arrived, and takes precedence over [CloudEvents]. With [Type], it
 // gets the messages of that type. The first such function of a group also gets the messages for
