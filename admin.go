@@ -87,7 +87,7 @@ func (s *Service) declaredGroups() (groups []broker.Entity) {
 	defer s.mu.Unlock()
 	for _, t := range s.topics {
 		for _, g := range t.groups {
-			groups = append(groups, g.entity)
+			groups = append(groups, backlogEntity(g.entity))
 		}
 	}
 	slices.SortFunc(groups, func(a, b broker.Entity) int {
@@ -106,6 +106,9 @@ func (s *Service) checkSubscribed() error {
 		for _, g := range t.groups {
 			if !g.subscribed.Load() {
 				names = append(names, g.Consumer())
+			}
+			if g.deadLettersMissing.Load() {
+				names = append(names, g.entity.DeadLetter+" (the dead-letter topic is missing)")
 			}
 		}
 	}

@@ -43,6 +43,7 @@ services:
     image: rabbitmq:4.2.4-management-alpine
     profiles: [rabbitmq, brokers]
     hostname: rabbitmq # the node's name, which its data go by
+    user: rabbitmq # a health check that runs as root can create an Erlang cookie that the node can't read
     ports:
       - "127.0.0.1:5672:5672"
       - "127.0.0.1:5552:5552" # streams

@@ -24,6 +24,8 @@ type group struct {
 	router     *router       // nil until Run is called
 	engine     *engine.Group // nil until Run is called
 	subscribed atomic.Bool
+	// deadLettersMissing is set while the broker lacks the group's dead-letter topic.
+	deadLettersMissing atomic.Bool
 }
 
 // handler is a declared handler, with the options of the declaration of its topic.

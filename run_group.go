@@ -2,52 +2,50 @@ package onceline
 
 import (
 	"context"
-	"errors"
+	"sync/atomic"
 
 	"github.com/onceline/onceline/broker"
-	brokerotel "github.com/onceline/onceline/broker/otel"
 	"github.com/onceline/onceline/internal/engine"
 	"github.com/onceline/onceline/internal/warning"
 )
 
 func (r *run) startGroup(ctx context.Context, conn broker.Conn, g *group) {
-	r.start(func() error {
-		return r.consume(ctx, conn, g, g.entity, g.engine.HandleDelivery, g.engine.Workers, r.telemetry.stores.Rebalances(g.Consumer()))
-	})
+	var received atomic.Bool
+	r.start(func() error { return r.consume(ctx, conn, g, &received) })
 	if g.entity.DeadLetter != "" {
-		r.start(func() error { return r.consume(ctx, conn, g, g.entity.DeadLetters(), g.engine.CollectDeadLetter, 1) })
+		r.start(func() error { return r.collectDeadLetters(ctx, conn, g) })
 	}
-	if r.link.profile.NoBacklog { // OncelineBacklogUnknown would always fire
-		return
+	if !r.link.profile.NoBacklog { // otherwise OncelineBacklogUnknown would always fire
+		r.start(func() error { return r.watchBacklog(ctx, conn, g, &received) })
 	}
-	live := g.entity
-	live.DeadLetter = "" // the table has the dead letters
-	r.start(func() error {
-		return r.telemetry.brokers.WatchBacklog(ctx, conn, live, brokerotel.BacklogOptions{ErrorHook: func(err error) {
-			if !errors.Is(err, broker.ErrUnsupported) {
-				r.report(err)
-			}
-		}})
-	})
 }
 
-func (r *run) consume(ctx context.Context, conn broker.Conn, g *group, e broker.Entity, h broker.Handler, workers int, options ...broker.ReceiverOption) error {
-	var receiver broker.Receiver
-	err := r.setUp(ctx, "subscribe to "+e.Topic, func(ctx context.Context) (err error) {
-		receiver, err = g.router.subscribe(ctx, conn, e, options...)
-		return err
-	})
+// consume runs the consumer of a group, and sets received with each delivery.
+func (r *run) consume(ctx context.Context, conn broker.Conn, g *group, received *atomic.Bool) error {
+	receiver, err := r.subscribe(ctx, conn, g, g.entity, r.telemetry.stores.Rebalances(g.Consumer()))
 	if err != nil {
 		return err
 	}
 	defer func() { r.report(closeInTime(receiver)) }()
-	if e == g.entity {
-		g.subscribed.Store(true)
-		defer g.subscribed.Store(false)
-		g.gate.SetSubscribed(true)
-		defer g.gate.SetSubscribed(false)
+	g.subscribed.Store(true)
+	defer g.subscribed.Store(false)
+	g.gate.SetSubscribed(true)
+	defer g.gate.SetSubscribed(false)
+
+	handle := func(ctx context.Context, d *broker.Delivery) error {
+		received.Store(true)
+		return g.engine.HandleDelivery(ctx, d)
 	}
-	return broker.Consume(ctx, receiver, g.router.withFinalKey(e, h), r.consumeOptions(g, workers))
+	return broker.Consume(ctx, receiver, g.router.withFinalKey(g.entity, handle), r.consumeOptions(g, g.engine.Workers))
+}
+
+// subscribe opens a receiver for e, which is the entity of g or of its dead letters.
+func (r *run) subscribe(ctx context.Context, conn broker.Conn, g *group, e broker.Entity, options ...broker.ReceiverOption) (receiver broker.Receiver, err error) {
+	err = r.setUp(ctx, "subscribe to "+e.Topic, func(ctx context.Context) (err error) {
+		receiver, err = g.router.subscribe(ctx, conn, e, options...)
+		return err
+	})
+	return receiver, err
 }
 
 func (r *run) consumeOptions(g *group, workers int) broker.ConsumeOptions {

@@ -59,6 +59,11 @@ type Entity struct {
 	// DefaultParameters names the URL parameters that the caller has added as its own defaults,
 	// separated by commas. Ensure doesn't warn if an existing entity lacks their settings.
 	DefaultParameters string
+
+	// NoRetrySearch makes [BacklogOf] count only the retry queues that the connection already knows.
+	// Set it if the consumers rarely nack with a delay. It affects only RabbitMQ, whose nodes log an
+	// error for each retry queue that a search doesn't find.
+	NoRetrySearch bool
 }
 
 // DeadLetterGroup is the group that keeps the messages of a dead-letter topic.

@@ -40,6 +40,9 @@ type Traits struct {
 	// service then gives each group a dead-letter topic and a limit of 100 deliveries, and moves
 	// that topic's messages to its database.
 	DeadLetters bool
+	// OrderedDeadLetters is set if Ensure gives a dead-letter topic the Ordered and the Window of its
+	// group. A service then states them when it subscribes to that topic.
+	OrderedDeadLetters bool
 	// AdjustEntity, if not nil, changes each topic and group of a service, before the service's own
 	// options do. The broker stores these settings, so after a change Ensure may refuse the entities
 	// that exist.

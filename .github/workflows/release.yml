@@ -13,11 +13,11 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       # go.mod names the oldest Go that works. The archives need the latest security fixes.
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v6
         with:
           go-version: 1.26.x
           check-latest: true
@@ -35,7 +35,7 @@ jobs:
         run: |
           tar -C "$RUNNER_TEMP" --strip-components=1 -xzf dist/onceline_*_linux_amd64.tar.gz
           "$RUNNER_TEMP/onceline" version
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: archives
           path: dist/
@@ -49,7 +49,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: archives
           path: dist

@@ -31,7 +31,8 @@ import (
 // Plaintext and ClientOptions, which only Dial accepts.
 //
 // Give the client gRPC keepalive pings every 30 s, as Dial does. With the SDK's default,
-// requests on a half-open connection time out for five minutes before it is replaced.
+// requests on a half-open connection time out for five minutes before it is replaced. Unlike Dial,
+// New can't add connections, so the client needs one for every six busy subscriptions (PS-F-703).
 func New(client *sdk.Client, opts ...Option) (broker.Conn, error) {
 	o, err := collect(opts)
 	if err != nil {
@@ -77,7 +78,12 @@ func Dial(ctx context.Context, project string, opts ...Option) (broker.Conn, err
 		}
 		return nil, broker.Errorf(kind, err, "pubsub: dial project %s", project)
 	}
-	return driver.New(newConn(client, o, true)), nil
+
+	c := newConn(client, o, true)
+	c.pulls.open = func() (*vkit.SubscriptionAdminClient, error) {
+		return vkit.NewSubscriptionAdminClient(context.WithoutCancel(ctx), append(o.clientOptions(), option.WithGRPCConnectionPool(1))...)
+	}
+	return driver.New(c), nil
 }
 
 // noCredentials reports whether creating a client failed for lack of credentials. The SDK has
@@ -126,6 +132,7 @@ type conn struct {
 	client  *sdk.Client
 	topics  topicClient
 	subs    subscriptionClient
+	pulls   pullClients
 	project string
 	opts    options
 	owned   bool
@@ -133,8 +140,11 @@ type conn struct {
 
 func newConn(client *sdk.Client, o options, owned bool) *conn {
 	credential := new(renewal.Tracker)
-	return &conn{client: client, topics: topicClient{client.TopicAdminClient, credential}, subs: subscriptionClient{client.SubscriptionAdminClient, credential},
+	c := &conn{client: client, topics: topicClient{client.TopicAdminClient, credential}, subs: subscriptionClient{client.SubscriptionAdminClient, credential},
 		project: client.Project(), opts: o, owned: owned}
+	c.pulls.clients = []*pullClient{{c.subs, sharedPulls}}
+	c.pulls.warn = c.ReportWarning
+	return c
 }
 
 // Now implements driver.Clock.
@@ -165,7 +175,7 @@ func (c *conn) Close(context.Context) error {
 	if !c.owned {
 		return nil
 	}
-	if err := c.client.Close(); err != nil {
+	if err := errors.Join(c.client.Close(), c.pulls.close()); err != nil {
 		return broker.Errorf(broker.ErrUnavailable, err, "pubsub: close")
 	}
 	return nil

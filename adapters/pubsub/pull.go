@@ -107,8 +107,10 @@ func (r *receiver) startPullLocked(most int) *pull {
 // pullGrace, or when Close cancels it.
 func (r *receiver) run(ctx context.Context, p *pull, most int) {
 	defer p.cancel()
-	res, err := r.c.subs.Pull(earlyDeadline{ctx, p.began.Add(p.wait)},
+	client, done := r.c.pulls.take()
+	res, err := client.Pull(earlyDeadline{ctx, p.began.Add(p.wait)},
 		&pb.PullRequest{Subscription: r.name, MaxMessages: int32(min(most, maxPull))}, once)
+	done()
 	p.took = time.Since(p.began)
 	r.pullPacer.Observe(1, err)
 	p.msgs, p.err = res.GetReceivedMessages(), needs(consume, err)

@@ -59,7 +59,7 @@ func TestRequests(t *testing.T) {
 		name        string
 		load        at.Load
 		least, most int
-	}{{"idle", at.IdleLoad, 400, 600}, {"light", at.LightLoad, 3000, 4100}, {"busy", at.BusyLoad, 150, 500}} {
+	}{{"idle", at.IdleLoad, 200, 300}, {"light", at.LightLoad, 3000, 4100}, {"busy", at.BusyLoad, 150, 500}} {
 		virtualRun(t, c.name, func(t *testing.T) {
 			m, w := metered(t)
 			c.load.Run(t, w.pub, w.rcv, m.reset)

@@ -13,7 +13,7 @@ const maxPulls = 16
 
 // idlePulls is how many pulls keep running while nothing arrives. One is not enough, because a
 // pull can stay empty although the subscription has a backlog (PS-F-603).
-const idlePulls = 4
+const idlePulls = 2
 
 // PullLimits implements driver.PullingReceiver.
 func (r *receiver) PullLimits() driver.PullLimits {

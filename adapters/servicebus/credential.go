@@ -3,7 +3,7 @@ package servicebus
 import (
 	"errors"
 	"fmt"
-	"strings"
+	"regexp"
 	"time"
 
 	"github.com/onceline/onceline/adapters/internal/renewal"
@@ -32,16 +32,31 @@ func (l *link) checkCredential(err error) error {
 	return err
 }
 
-// asLapse marks an authorization failure on an accepted session as temporary. Sessions share
-// a token, so its expiry can end many of them at once, even if their links are new. The next
-// accept shows whether the failure persists.
-func asLapse(err error) error {
+// asLapse returns the error that has ended the session b, and marks an authorization failure as
+// temporary. Sessions share a token, so its expiry can end many of them at once, even if their
+// links are new. But each accept sends a valid token. If b was accepted just after such a
+// failure and has delivered nothing, a permission is missing, and the error stays permanent.
+func (p *sessionPool) asLapse(b *receiveLink, delivered bool) error {
+	err := b.failure(b.pull)
 	if kindOf(err) != broker.ErrUnauthorized {
 		return err
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	recent := time.Since(p.lapsedAt) < repeatWithin
+	if recent && !delivered && b.opened.After(p.lapsedAt) {
+		return err
+	}
+	if !recent || delivered {
+		p.lapsedAt = time.Now()
 	}
 	return fmt.Errorf("%w: %w", renewal.ErrPending, err)
 }
 
+// expiredText doesn't match an entity's name, which a denial quotes.
+var expiredText = regexp.MustCompile(`(?i)ExpiredToken:|\sexpired\b`)
+
 // tokenExpired reports whether an authorization failure was caused by an expired token. Only
 // the error's text shows that (SB-F-72).
-func tokenExpired(err error) bool { return strings.Contains(strings.ToLower(err.Error()), "expired") }
+func tokenExpired(err error) bool { return expiredText.MatchString(err.Error()) }

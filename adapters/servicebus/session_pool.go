@@ -60,6 +60,7 @@ type sessionPool struct {
 	sessions    int // the number of session goroutines
 	failures    int // failed accepts and sessions, each within calmAfter of the last
 	failedAt    time.Time
+	lapsedAt    time.Time // when a session's denial was last taken for an expired token
 	releasedAt  time.Time // when the pool last decided to release a busy session
 	firstCredit int
 	kept        []*receiveLink // sessions with deliveries in flight when the pool stopped
@@ -313,7 +314,7 @@ func (p *sessionPool) serve(b *receiveLink, ms []*azservicebus.ReceivedMessage) 
 	b.rest = slices.Concat(ms, b.rest)
 	keep := b.ctx.Err() == nil && b.held.Load() > 0
 	if b.ctx.Err() != nil && p.ctx.Err() == nil {
-		p.fail(asLapse(b.failure(b.pull)))
+		p.fail(p.asLapse(b, offeredUpTo > 0))
 	}
 	if !keep {
 		b.end(errSessionLost)

@@ -111,5 +111,6 @@ func completed(e, other broker.Entity) broker.Entity {
 
 		Durable:           e.Durable || other.Durable,
 		DefaultParameters: cmp.Or(e.DefaultParameters, other.DefaultParameters),
+		NoRetrySearch:     e.NoRetrySearch,
 	}
 }

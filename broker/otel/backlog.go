@@ -21,8 +21,12 @@ type BacklogOptions struct {
 	//
 	// The default is 30 s, and the minimum is 1 s.
 	Interval time.Duration
+	// Idle, if not nil, is called once per interval, and reports whether the group has had no
+	// delivery since the last call. While it is idle and its last backlog was empty, only every
+	// tenth query is sent. Idle must not block.
+	Idle func() bool
 	// ErrorHook receives the error of a failed query, unless the previous query failed with
-	// the same text. It may be called concurrently, and must not block.
+	// the same text, or both were denied. It may be called concurrently, and must not block.
 	//
 	// The default logs a warning with slog.
 	ErrorHook func(error)
@@ -31,6 +35,8 @@ type BacklogOptions struct {
 const (
 	defaultBacklogInterval = 30 * time.Second
 	minBacklogInterval     = time.Second
+	// idleIntervals is the number of intervals between two queries for an idle group.
+	idleIntervals = 10
 )
 
 // WatchBacklog exports the backlog of e.Group of e.Topic, or of e.Subscription. If e has a
@@ -56,6 +62,7 @@ func (t *Telemetry) WatchBacklog(ctx context.Context, c broker.Conn, e broker.En
 	}
 	pollers := []*backlogPoller{{t: t, entity: e, options: o}}
 	if e.Group != "" && e.DeadLetter != "" {
+		o.Idle = nil // dead letters arrive without a delivery
 		pollers = append(pollers, &backlogPoller{t: t, entity: e.DeadLetters(), options: o})
 	}
 	registration, err := registerBacklogGauges(t.meter, pollers)
@@ -89,24 +96,48 @@ type backlogResult struct {
 func (p *backlogPoller) run(ctx context.Context, c broker.Conn) {
 	ticker := time.NewTicker(p.options.Interval)
 	defer ticker.Stop()
-	var reported string
+	var reported error
 	for {
 		err := p.query(ctx, c)
 		switch {
 		case ctx.Err() != nil:
 			return
 		case err == nil:
-			reported = ""
-		case err.Error() != reported:
-			reported = err.Error()
+			reported = nil
+		case !isRepeat(err, reported):
+			reported = err
 			p.report(err)
 		}
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return
+
+		for intervals := 1; ; intervals++ {
+			select {
+			case <-ticker.C:
+			case <-ctx.Done():
+				return
+			}
+			if !p.isIdle() || intervals == idleIntervals {
+				break
+			}
 		}
 	}
+}
+
+// isRepeat reports whether err adds nothing to the previous error, which may be nil. The text of a
+// denial can differ by its request ID.
+func isRepeat(err, previous error) bool {
+	if errors.Is(err, broker.ErrUnauthorized) {
+		return errors.Is(previous, broker.ErrUnauthorized)
+	}
+	return previous != nil && err.Error() == previous.Error()
+}
+
+// isIdle reports whether the group is idle, and the last query has found no message.
+func (p *backlogPoller) isIdle() bool {
+	if p.options.Idle == nil || !p.options.Idle() {
+		return false
+	}
+	last := p.last.Load()
+	return last.up == 1 && last.Waiting.Value == 0 && last.InFlight.Value == 0
 }
 
 // query replaces the last result with a new one.

@@ -233,3 +233,42 @@ func TestGroupHandlerRecordsMessageAge(t *testing.T) {
 		r.wantGroupMetrics(map[string]float64{"message.age.sum eu/orders billing": 90, "message.age.count eu/orders billing": 2})
 	})
 }
+
+func TestIdleGroupIsQueriedRarelyOnlyWhileItIsEmpty(t *testing.T) {
+	for name, c := range map[string]struct {
+		idle    bool
+		waiting int64
+		err     error
+		want    int
+	}{
+		"idle and empty": {idle: true, want: 3},
+		"active":         {want: 21},
+		"with a backlog": {idle: true, waiting: 1, want: 21},
+		"failing":        {idle: true, err: broker.ErrUnavailable, want: 21},
+	} {
+		bubbletest.Run(t, func(t *testing.T) {
+			conn := &scriptedBacklog{respond: returning(broker.Backlog{Waiting: exactly(c.waiting)}, c.err)}
+			ctx, stop := context.WithTimeout(t.Context(), 20*interval+time.Second)
+			defer stop()
+			o := otel.BacklogOptions{ErrorHook: conn.hook, Idle: func() bool { return c.idle }}
+			must(t, newRig(t).telemetry.WatchBacklog(ctx, conn, broker.Entity{Topic: "orders", Group: "billing"}, o))
+			if conn.queries != c.want {
+				t.Errorf("%s: %d queries, want %d", name, conn.queries, c.want)
+			}
+		})
+	}
+}
+
+func TestDeniedBacklogIsReportedOnce(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		c := &scriptedBacklog{respond: func(context.Context) (broker.Backlog, error) {
+			return broker.Backlog{}, broker.Errorf(broker.ErrUnauthorized, nil, "request %d", time.Now().Unix())
+		}}
+		stop := newRig(t).watch(c, broker.Entity{Topic: "orders", Group: "billing"})
+		time.Sleep(5 * interval)
+		stop()
+		if len(c.errs) != 1 {
+			t.Errorf("reports: %v", c.errs)
+		}
+	})
+}

@@ -120,6 +120,7 @@ func New(opts ...Option) *Server {
 		grpc.Creds(&plaintextCredentials{server: s, TransportCredentials: insecureCredentials}),
 		grpc.UnaryInterceptor(s.interceptUnary), grpc.StreamInterceptor(s.interceptStream),
 		grpc.MaxRecvMsgSize(maxRequest), grpc.WaitForHandlers(true),
+		grpc.MaxConcurrentStreams(100), // PS-F-703
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
 	)
 	pb.RegisterPublisherServer(s.grpc, s)

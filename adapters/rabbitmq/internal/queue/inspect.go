@@ -35,7 +35,7 @@ func (c *conn) backlog(ctx context.Context, e broker.Entity) (b broker.Backlog, 
 	}
 	// Count the retry queues first, so that a message that moves back to the subscription
 	// meanwhile isn't missed.
-	delayed, err := c.countDelayed(ctx, e.Subscription)
+	delayed, err := c.countDelayed(ctx, e.Subscription, !e.NoRetrySearch)
 	if err != nil {
 		return b, err
 	}
@@ -99,12 +99,13 @@ type retrySearch struct {
 }
 
 // countDelayed counts the messages in a subscription's retry queues. It can take up to
-// retrySearchInterval to notice a retry queue that another connection has created.
-func (c *conn) countDelayed(ctx context.Context, queue string) (int, error) {
+// retrySearchInterval to notice a retry queue that another connection has created. Without
+// maySearch, it counts only the retry queues that this connection knows.
+func (c *conn) countDelayed(ctx context.Context, queue string, maySearch bool) (int, error) {
 	v, _ := c.retrySearches.Load(queue)
 	last, _ := v.(retrySearch)
 	search := retrySearch{at: last.at, found: map[string]bool{}}
-	due := time.Since(last.at) >= retrySearchInterval
+	due := maySearch && time.Since(last.at) >= retrySearchInterval
 	if due {
 		search.at = time.Now()
 	}

@@ -157,7 +157,7 @@ func (c *conn) scanQueue(ctx context.Context, e broker.Entity, scan broker.DeadL
 		}
 		mayRefresh = mayRefresh && !c.isMarkedFull(ctx, q, false)
 	}
-	delayed, err := c.countDelayed(ctx, e.Subscription)
+	delayed, err := c.countDelayed(ctx, e.Subscription, true)
 	if err != nil {
 		return "", err
 	}

@@ -1,0 +1,93 @@
+package onceline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/sleep"
+	"github.com/onceline/onceline/internal/warning"
+)
+
+const (
+	// deadLetterInterval is the mean time between two drains of a dead-letter topic, on a broker that
+	// bills requests. Other brokers have a permanent consumer.
+	deadLetterInterval = 5 * time.Minute
+	// deadLetterSilence is how long a dead-letter topic must deliver nothing to count as drained.
+	deadLetterSilence = 7 * time.Second
+)
+
+// collectDeadLetters moves the messages of a group's dead-letter topic to the table, until ctx ends.
+// The group works without that topic, so it is no error if the topic is missing.
+func (r *run) collectDeadLetters(ctx context.Context, conn broker.Conn, g *group) error {
+	for failures := 0; ctx.Err() == nil; {
+		err := r.consumeDeadLetters(ctx, conn, g)
+		if err == nil {
+			sleep.For(ctx, deadLetterInterval-time.Minute+rand.N(2*time.Minute)) // spreads the replicas
+			continue
+		}
+		if !errors.Is(err, broker.ErrNotFound) {
+			return err
+		}
+
+		about := warning.About{Topic: g.entity.Topic, Group: g.name}
+		if !g.deadLettersMissing.Swap(true) {
+			failures = 0
+			r.report(about.Wrap(fmt.Errorf("group %s continues without its dead-letter topic %s; the broker may lose a message that it dead-letters until the topic exists again: %w",
+				g.Consumer(), g.entity.DeadLetter, err)))
+		}
+		failures++
+		if sleep.For(ctx, broker.Backoff{Min: time.Second, Max: time.Minute}.Pause(failures, nil)) && !r.config.NoEnsure {
+			err := r.trySetUp(ctx, func(ctx context.Context) error { return recreateDeadLetters(ctx, conn, g.entity) })
+			if err != nil && ctx.Err() == nil {
+				r.report(about.Wrap(fmt.Errorf("create the dead-letter topic %s again: %w", g.entity.DeadLetter, err)))
+			}
+		}
+	}
+	return nil
+}
+
+// consumeDeadLetters runs one consumer of the dead-letter topic. On a broker that bills requests, it
+// returns nil once the topic is drained.
+func (r *run) consumeDeadLetters(ctx context.Context, conn broker.Conn, g *group) error {
+	e := g.entity.DeadLetters()
+	if r.link.profile.OrderedDeadLetters {
+		e.Ordered = g.entity.Ordered
+		e.Window = g.entity.Window
+	}
+	receiver, err := r.subscribe(ctx, conn, g, e)
+	if err != nil {
+		return err
+	}
+	defer func() { r.report(closeInTime(receiver)) }()
+
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	// A role without lookups can subscribe to a missing topic, so only receiving shows that it exists.
+	silence := time.AfterFunc(deadLetterSilence, func() {
+		g.deadLettersMissing.Store(false)
+		if r.link.profile.Billed {
+			stop()
+		}
+	})
+	defer silence.Stop()
+
+	collect := func(ctx context.Context, d *broker.Delivery) error {
+		g.deadLettersMissing.Store(false)
+		silence.Reset(deadLetterSilence)
+		return g.engine.CollectDeadLetter(ctx, d)
+	}
+	return broker.Consume(ctx, receiver, g.router.withFinalKey(e, collect), r.consumeOptions(g, 1))
+}
+
+// recreateDeadLetters ensures a group for the sake of its dead-letter topic, whose settings depend on
+// the group's. It doesn't create the group itself again, which would hide the loss of its messages.
+func recreateDeadLetters(ctx context.Context, conn broker.Conn, group broker.Entity) error {
+	if _, err := broker.BacklogOf(ctx, conn, backlogEntity(group)); errors.Is(err, broker.ErrNotFound) {
+		return err
+	}
+	return conn.Ensure(ctx, group)
+}
