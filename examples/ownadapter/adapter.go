@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"net/url"
 	"os"
+	"path"
 	"slices"
 	"strconv"
 	"sync"
@@ -21,6 +22,9 @@ func init() {
 			return nil, broker.Errorf(broker.ErrInvalid, nil, "spool: want spool:///FOLDER")
 		}
 		return Open(u.Path)
+	})
+	broker.RegisterTraits("spool", func(u *url.URL) broker.Traits {
+		return broker.Traits{Name: "spool", Identity: "spool://" + path.Clean(u.Path), NoBacklog: true}
 	})
 }
 
