@@ -14,7 +14,7 @@ import (
 
 // Handle is like [onceline.Topic.Handle], but f gets the transaction as a [pgx.Tx]. The topic's
 // service must be from [Open], or have a PostgreSQL URL or a *sql.DB of pgx's own driver. Otherwise
-// [onceline.Service.Run] returns [broker.ErrInvalid].
+// [onceline.Service.Run] returns [github.com/onceline/onceline/broker.ErrInvalid].
 //
 // The result of f ends the transaction, so Commit and Rollback of tx only return an error. Begin
 // creates a savepoint, whose Commit and Rollback work as usual. Results that f leaves open are

@@ -19,7 +19,7 @@ import (
 // connection unless the pool has only one. Handlers get half of the pool. If c.Store.MaxConns is
 // set, the service treats the pool as if it were no larger than that.
 //
-// If the server has become read-only or has closed a connection, the service calls
+// If the server has become read-only or has ended a session, the service may call
 // [pgxpool.Pool.Reset]. So the application's connections follow a failover too.
 //
 // [onceline.Service.Close] leaves the pool open. Close the service first, and then the pool.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -283,11 +284,16 @@ func TestAbandonedPgxHandlerCannotWrite(t *testing.T) {
 				released := make(chan struct{})
 				release := sync.OnceFunc(func() { close(released) })
 				defer release()
+				var hasHung atomic.Bool
 				results := make(chan []error, 1)
-				oncelinepgx.Handle(r.orders, "billing", func(ctx context.Context, tx pgx.Tx, e event) error {
-					if err := y.applyPgx(ctx, tx, fmt.Sprint("attempt ", e.Attempt)); err != nil || e.Attempt > 1 {
+				oncelinepgx.Handle(r.orders, "billing", func(ctx context.Context, tx pgx.Tx, _ event) error {
+					if hasHung.Load() {
+						return y.applyPgx(ctx, tx, "retry")
+					}
+					if err := y.applyPgx(ctx, tx, "abandoned"); err != nil {
 						return err
 					}
+					hasHung.Store(true)
 					conn := tx.Conn()
 					hang(tx, released)
 					<-released
@@ -309,7 +315,7 @@ func TestAbandonedPgxHandlerCannotWrite(t *testing.T) {
 						y.Errorf("write %d of the abandoned handler succeeded", i)
 					}
 				}
-				equal(y.T, "effects", y.applied(""), "attempt 2")
+				equal(y.T, "effects", y.applied(""), "retry")
 			})
 		})
 	}
