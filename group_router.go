@@ -65,7 +65,7 @@ func (g *group) newRouterLocked(s *Service) *router {
 	return r
 }
 
-var errNoType = errors.New("the event has no type, and the group has no handler for such events; add one on a topic without the option Type")
+var errNoType = errors.New("the event has no type, and the group has no handler for such events; add one on a topic without the option Type, or use the option CloudEvents if the producer sends those")
 
 func refuseUnhandled(_ context.Context, _ *sql.Tx, e Event[[]byte]) error {
 	if e.Type == "" {

@@ -95,8 +95,8 @@ func Backoff(b broker.Backoff) HandlerOption {
 // Timeout sets the time after which the handler's context ends. Any error that the handler returns
 // after that is a failed attempt. The default is 30 s.
 //
-// If a replica is killed during a retry, the event waits for this time and 5 s more. The timeouts
-// of [Config].Store apply to a transaction too.
+// If a replica is killed during a retry, the event waits for the longest timeout of its group and
+// 5 s more. The timeouts of [Config].Store apply to a transaction too.
 func Timeout(d time.Duration) HandlerOption { return func(s *handlerSettings) { s.timeout = d } }
 
 // Workers sets how many first attempts each replica runs at once. Half as many retries, and at least
