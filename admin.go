@@ -59,6 +59,7 @@ func (s *Service) openConsole() *console.Console {
 	s.console = console.New(console.Options{
 		Brokers: []console.Broker{{Name: cmp.Or(scheme, "broker"), Scheme: scheme, OnlyGroups: s.declaredGroups,
 			Open: func(context.Context) (broker.Conn, error) { return s.link.current() }}},
+		Live:         s.live,
 		Outbox:       s.db,
 		Failed:       func(context.Context) (*failed.Table, error) { return s.table, nil },
 		Embedded:     true,

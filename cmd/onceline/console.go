@@ -160,6 +160,9 @@ func (f *consoleFlags) run(ctx context.Context, stdout, stderr io.Writer) error 
 		}
 		defer box.Close()
 		o.Outbox, o.Failed = box, box.Failed
+		if o.Live, err = box.Live(ctx); err != nil {
+			return cli.Classify(err)
+		}
 	}
 	l, err := net.Listen("tcp", cmp.Or(f.listen, consoleAddress))
 	if err != nil && f.listen == "" {

@@ -20,6 +20,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/internal/failed"
+	"github.com/onceline/onceline/internal/roster"
 )
 
 // Options configures a [Console].
@@ -33,6 +34,8 @@ type Options struct {
 	// Faults, if not nil, marks the brokers as emulators, and adds the pages that publish a
 	// message and inject faults.
 	Faults Faults
+	// Live, if not nil, adds the page of a service's pauses and replicas.
+	Live *roster.Live
 	// AllowChanges enables every request that changes a broker or the database.
 	AllowChanges bool
 	// ReadOnlyHint is a sentence that tells how to allow changes. The default names --allow-changes.
@@ -93,6 +96,7 @@ type Console struct {
 	key      string // signs cookies and notices
 	mux      *http.ServeMux
 
+	pauses       cache[roster.Pauses]
 	outboxCounts cache[map[string]dedup.OutboxBacklog]
 	failedCounts cache[[]failed.GroupCount]
 	failedJobs   jobList
@@ -123,6 +127,10 @@ func New(o Options) *Console {
 		c.handle("POST /scan", c.startScan)
 		c.handle("POST /stop", c.stopJob)
 		c.handleChange("POST /dead-letters", c.changeDeadLetters)
+	}
+	if o.Live != nil {
+		c.handle("GET /pauses", c.showPauses)
+		c.handleChange("POST /pauses", c.changePauses)
 	}
 	if o.Outbox != nil {
 		c.handle("GET /outbox", c.showOutbox)

@@ -41,6 +41,7 @@ func (p *problems) add(found []problem, kind, page string) {
 
 // countRows starts the counts in the database that are out of date.
 func (c *Console) countRows() {
+	c.countPauses()
 	c.countFailed()
 	if c.o.Outbox != nil {
 		startCount(c, &c.outboxCounts, c.o.Outbox.OutboxBacklogs)
@@ -71,6 +72,7 @@ func awaitCount[T any](ctx context.Context, c *Console, counts *cache[T], p *pro
 
 // findProblems fills p.problems from the database, and from the tables of p.
 func (c *Console) findProblems(ctx context.Context, r *request, p *overviewPage) {
+	c.findPauses(ctx, r, p)
 	var dead, late []problem
 	var unknownCounts, unknownAges int64
 	c.awaitFailedCounts(ctx, p)

@@ -66,6 +66,7 @@ func (c *Console) render(r *request, status int, name, title string, data any) {
 		{"Overview", "", true},
 		{"Dead letters", "dead-letters", len(c.sources) > 0 || c.o.Failed != nil},
 		{"Outbox", "outbox", c.o.Outbox != nil},
+		{pausesTitle, "pauses", c.o.Live != nil},
 		{"Publish", "publish", c.o.Faults != nil},
 		{"Faults", "faults", c.o.Faults != nil},
 	} {
