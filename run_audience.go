@@ -37,7 +37,8 @@ type audience struct {
 	counted  bool      // a count was attempted
 	sent     bool      // events were sent since the last count
 	groups   int       // the last count
-	missing  bool      // the topic was missing, and its groups are not known to be back
+	unsure   bool      // a send has failed since the last count, so the broker may have lost its entities
+	missing  bool      // the topic or some groups were missing, and are not known to be back
 	backAt   time.Time // when a count found the missing topic again, or zero
 }
 
@@ -80,13 +81,15 @@ func (a *audience) count(ctx context.Context) (int, error) {
 
 func (a *audience) countAndWarn(ctx context.Context) {
 	n, err := a.count(ctx)
-	if err != nil { // the relay reports the failures of the broker
+	if errors.Is(err, broker.ErrNotFound) {
 		a.observe(err)
+	}
+	if err != nil { // the relay reports the failures of the broker
 		return
 	}
 
 	a.mu.Lock()
-	if !a.missing {
+	if !a.missing && !a.unsure {
 		a.groups = n
 	}
 	a.mu.Unlock()
@@ -95,36 +98,42 @@ func (a *audience) countAndWarn(ctx context.Context) {
 	}
 }
 
-// observe records whether err shows that the topic is missing.
+// observe records what the error of a request shows about the topic.
 func (a *audience) observe(err error) {
-	if errors.Is(err, broker.ErrNotFound) || errors.Is(err, broker.ErrUnroutable) {
-		a.mu.Lock()
-		defer a.mu.Unlock()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	switch {
+	case errors.Is(err, broker.ErrNotFound), errors.Is(err, broker.ErrUnroutable):
 		a.missing = true
 		a.backAt = time.Time{}
+	case errors.Is(err, broker.ErrUnavailable), errors.Is(err, broker.ErrUnknownOutcome):
+		a.unsure = true
 	}
 }
 
 // beforeSend returns an error if the events must stay in the outbox.
 func (a *audience) beforeSend(ctx context.Context) error {
 	a.mu.Lock()
-	disabled, missing, counted := a.disabled, a.missing, a.counted
+	disabled := a.disabled
+	mayBeNew := a.missing || a.unsure && a.groups > 0
+	isFirst := !a.counted
 	a.counted = true
 	a.sent = true
+	a.unsure = false
 	a.mu.Unlock()
 
 	switch {
 	case disabled:
-	case missing:
+	case mayBeNew:
 		return a.awaitGroups(ctx)
-	case !counted:
+	case isFirst:
 		a.countAndWarn(ctx)
 	}
 	return nil
 }
 
-// awaitGroups returns an error until a topic that was missing has its groups again, or regroupTime
-// has passed. Consumers create a topic before their groups, and the broker would discard the
+// awaitGroups returns an error until a topic that may have been lost has its groups again, or
+// regroupTime has passed. Consumers create a topic before their groups, and the broker would discard the
 // outbox's backlog in between.
 func (a *audience) awaitGroups(ctx context.Context) error {
 	n, err := a.count(ctx)
@@ -134,20 +143,27 @@ func (a *audience) awaitGroups(ctx context.Context) error {
 	}
 
 	a.mu.Lock()
-	if a.backAt.IsZero() {
+	if err != nil && !a.missing { // a failed count alone must not delay events
+		a.mu.Unlock()
+		return nil
+	}
+	if !a.missing || a.backAt.IsZero() {
 		a.backAt = time.Now()
 	}
 	want := max(a.groups, 1)
 	a.missing = n < want && !a.disabled && time.Since(a.backAt) < regroupTime
 	waiting := a.missing
+	if !waiting && err == nil {
+		a.groups = n
+	}
 	a.mu.Unlock()
 
 	name := a.topic.entity.Topic
 	switch {
 	case waiting:
-		return broker.Errorf(broker.ErrUnroutable, nil, "topic %s was missing, and its events wait up to %s for its %d groups", name, regroupTime, want)
+		return broker.Errorf(broker.ErrUnroutable, nil, "topic %s may have been created again, so its events wait up to %s for its %d groups", name, regroupTime, want)
 	case err == nil && n < want:
-		a.s.warn(name, "", "", "the topic was created again with %d of %d groups, so the broker discards the events of the others", n, want)
+		a.s.warn(name, "", "", "after an outage, the topic is left with %d of %d groups, so the broker discards the events of the others", n, want)
 	}
 	return nil
 }

@@ -26,7 +26,7 @@ var (
 	ErrClosed         = errors.New("closed")                       // this handle was closed
 	ErrFenced         = errors.New("fenced")                       // another transactor opened the same ID, or the broker considers this one dead
 	ErrAborted        = errors.New("transaction aborted")          // no part of the transaction took effect
-	ErrDropped        = errors.New("dropped by the broker")        // the message reached its delivery limit and is not dead-lettered
+	ErrDropped        = errors.New("dropped by the broker")        // retention or a delivery limit removes messages that were not handled
 	ErrStalled        = receiveloop.ErrStalled                     // a consumer has messages but makes no progress; see [Health]
 	ErrIncomplete     = errors.New("incomplete")                   // a scan may have missed messages
 )

@@ -1,0 +1,319 @@
+package service
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/onceline/onceline"
+	"github.com/onceline/onceline/bridge"
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/entities"
+	"github.com/onceline/onceline/localstack"
+)
+
+// discardingModes are the modes whose topics discard an event that no group receives.
+var discardingModes = []string{"sqs fanout=sns", "pubsub", "servicebus", "nats retention=interest"}
+
+const noGroupWarning = "orders: the topic has no group"
+
+// startProducer starts a replica that declares the topic "orders" without a handler.
+func (y *system) startProducer() replica {
+	s := y.open()
+	return replica{s, onceline.NewTopic[string](s, "orders"), y.run(s)}
+}
+
+func (y *system) dialBroker() broker.Conn {
+	conn, err := broker.Open(y.Context(), y.config.Broker)
+	check(y.T, err)
+	y.Cleanup(func() { conn.Close(context.Background()) })
+	return conn
+}
+
+func (y *system) reportsWith(text string) (n int) {
+	y.mu.Lock()
+	defer y.mu.Unlock()
+	for _, r := range y.reports {
+		if strings.Contains(r, text) {
+			n++
+		}
+	}
+	return n
+}
+
+func (y *system) awaitReport(text string) {
+	y.Helper()
+	y.await("a report with "+text, func() bool { return y.reported(text) })
+}
+
+func (y *system) receiveID(conn broker.Conn, e broker.Entity) string {
+	y.Helper()
+	ctx, cancel := context.WithTimeout(y.Context(), time.Minute)
+	defer cancel()
+	r, err := broker.Subscribe(ctx, conn, e)
+	check(y.T, err)
+	defer r.Close(ctx)
+
+	ids := make(chan string, 1)
+	_ = broker.Consume(ctx, r, func(_ context.Context, d *broker.Delivery) error {
+		select {
+		case ids <- d.ID:
+		default:
+		}
+		cancel()
+		return nil
+	}, broker.ConsumeOptions{})
+	if len(ids) == 0 {
+		y.Fatalf("%s of %s received nothing", e.Group, e.Topic)
+	}
+	return <-ids
+}
+
+func TestSendingToATopicWithoutAGroupWarnsIfTheBrokerDiscards(t *testing.T) {
+	for want, modes := range map[bool][]string{true: discardingModes, false: {"nats", "kafka", "sqs fanout="}} {
+		onEachBroker(t, modes, func(y *system, _ localstack.Emulator) {
+			y.publish(y.startProducer(), "a")
+			y.awaitRows(0, "onceline_outbox")
+			if y.reported(noGroupWarning) != want {
+				y.Errorf("warned: %t, want %t", !want, want)
+			}
+		})
+	}
+}
+
+func TestOutboxWaitsForTheGroupsOfARecreatedTopic(t *testing.T) {
+	onEachBroker(t, discardingModes, func(y *system, _ localstack.Emulator) {
+		ctx, conn := y.Context(), y.dialBroker()
+		topic := broker.Entity{Topic: "orders", FanOut: true}
+		group := func(name string) broker.Entity { return broker.Entity{Topic: "orders", Group: name} }
+		check(y.T, errors.Join(conn.Ensure(ctx, group("one")), conn.Ensure(ctx, group("two"))))
+		producer := y.startProducer()
+		y.publish(producer, "before")
+		y.awaitRows(0, "onceline_outbox")
+
+		check(y.T, errors.Join(conn.Delete(ctx, group("one")), conn.Delete(ctx, group("two")), conn.Delete(ctx, topic)))
+		y.publish(producer, "during")
+		y.awaitReport("to be sent again")
+		check(y.T, conn.Ensure(ctx, group("three"))) // SQS refuses the name of a deleted queue
+		y.awaitReport("for its 2 groups")
+		check(y.T, conn.Ensure(ctx, group("four")))
+
+		equal(y.T, "the events", []string{y.receiveID(conn, group("three")), y.receiveID(conn, group("four"))}, "during", "during")
+		if y.reported(noGroupWarning) {
+			y.Error("the topic always had a group")
+		}
+	})
+}
+
+// countedConn is a connection whose count of groups a test sets.
+type countedConn struct {
+	broker.Conn
+	failNext atomic.Bool // the next Publish finds the broker unavailable
+
+	mu            sync.Mutex
+	groups, calls int
+	err           error
+}
+
+func (y *system) countGroups(groups int, err error) *countedConn {
+	c := &countedConn{Conn: y.broker.Conn(), groups: groups, err: err}
+	y.config.Dial = func(context.Context, string) (broker.Conn, error) { return c, nil }
+	return c
+}
+
+func (c *countedConn) As(target any) bool {
+	if counter, ok := target.(*entities.GroupCounter); ok {
+		*counter = c
+		return true
+	}
+	return c.Conn.As(target)
+}
+
+func (c *countedConn) OpenPublisher(ctx context.Context, topic string, options ...broker.PublisherOption) (broker.Publisher, error) {
+	p, err := c.Conn.OpenPublisher(ctx, topic, options...)
+	return countedPublisher{p, c}, err
+}
+
+type countedPublisher struct {
+	broker.Publisher
+	conn *countedConn
+}
+
+func (p countedPublisher) Publish(ctx context.Context, msgs ...broker.Message) ([]broker.Receipt, error) {
+	if p.conn.failNext.Swap(false) {
+		return nil, broker.ErrUnavailable
+	}
+	return p.Publisher.Publish(ctx, msgs...)
+}
+
+func (c *countedConn) CountGroups(context.Context, broker.Entity) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.calls++
+	return c.groups, c.err
+}
+
+// set changes the result, and returns the number of calls so far.
+func (c *countedConn) set(groups int, err error) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.groups = groups
+	c.err = err
+	return c.calls
+}
+
+func TestGroupsAreCountedOnlyAfterSending(t *testing.T) {
+	inVirtualTime(t, func(y *system) {
+		conn := y.countGroups(1, nil)
+		producer := y.startProducer()
+		y.publish(producer, "a")
+		time.Sleep(45 * time.Second)
+		if calls := conn.set(0, nil); calls > 2 || y.reported(noGroupWarning) {
+			y.Fatalf("%d counts; warned: %t", calls, y.reported(noGroupWarning))
+		}
+
+		y.publish(producer, "after the group's deletion")
+		y.awaitReport(noGroupWarning)
+	})
+}
+
+func TestRoleThatMayNotCountGroupsTriesOnce(t *testing.T) {
+	inVirtualTime(t, func(y *system) {
+		conn := y.countGroups(0, broker.ErrUnauthorized)
+		producer := y.startProducer()
+		for _, id := range numbered("e", 3) {
+			y.publish(producer, id)
+			time.Sleep(11 * time.Second)
+		}
+		equal(y.T, "counts, reports and unsent events", []int{conn.set(0, nil), y.reportsWith(""), y.count("onceline_outbox")}, 1, 0, 0)
+	})
+}
+
+func TestOutboxStopsWaitingForAGroupThatIsNotRecreated(t *testing.T) {
+	inVirtualTime(t, func(y *system) {
+		conn := y.countGroups(2, nil)
+		producer := y.startProducer()
+		y.publish(producer, "before")
+		y.awaitRows(0, "onceline_outbox")
+		conn.set(0, broker.ErrNotFound)
+		time.Sleep(11 * time.Second)
+
+		y.publish(producer, "during")
+		time.Sleep(45 * time.Second)
+		conn.set(1, nil)
+		time.Sleep(30 * time.Second)
+		equal(y.T, "unsent events", []int{y.count("onceline_outbox")}, 1)
+		y.awaitRows(0, "onceline_outbox")
+		y.awaitReport("with 1 of 2 groups")
+	})
+}
+
+// The relay may never see that the topic is missing, because the broker is down then.
+func TestOutboxWaitsForGroupsThatAnOutageHasRemoved(t *testing.T) {
+	inVirtualTime(t, func(y *system) {
+		conn := y.countGroups(1, nil)
+		producer := y.startProducer()
+		y.publish(producer, "before")
+		y.awaitRows(0, "onceline_outbox")
+
+		conn.set(0, nil)
+		conn.failNext.Store(true)
+		y.publish(producer, "during")
+		y.awaitReport("for its 1 groups")
+		equal(y.T, "unsent events", []int{y.count("onceline_outbox")}, 1)
+		conn.set(1, nil)
+		y.awaitRows(0, "onceline_outbox")
+	})
+}
+
+func TestOnlyTheUsersURLSettingsWarnAndOnlyOnce(t *testing.T) {
+	const topics = 12
+	for mode, setting := range map[string]string{"nats": "max-age=168h", "kafka": "partitions=12"} {
+		onEachBroker(t, []string{mode}, func(y *system, _ localstack.Emulator) {
+			conn := y.dialBroker()
+			for _, name := range numbered("topic", topics) {
+				check(y.T, conn.Ensure(y.Context(), broker.Entity{Topic: name, FanOut: true}))
+			}
+			warningsOfRun := func(id string) int {
+				s := y.open()
+				var all []replica
+				for _, name := range numbered("topic", topics) {
+					topic := onceline.NewTopic[string](s, name)
+					topic.Handle(name+id, func(context.Context, *sql.Tx, event) error { return nil })
+					all = append(all, replica{Service: s, orders: topic})
+				}
+				stop := y.run(s)
+				for _, r := range all {
+					y.publish(r, id)
+				}
+				y.awaitRows(0, "onceline_outbox")
+				stop()
+				return y.reportsWith("applies only to new")
+			}
+
+			equal(y.T, "warnings about the service's default", []int{warningsOfRun("a")}, 0)
+			y.config.Broker += "&" + setting
+			equal(y.T, "warnings about the user's setting", []int{warningsOfRun("b")}, topics)
+		})
+	}
+}
+
+func TestSQSKeepsEventsForTwoWeeks(t *testing.T) {
+	onEachBroker(t, []string{"sqs wait=1s"}, func(y *system, e localstack.Emulator) {
+		consumer := y.start(succeed)
+		y.publish(consumer, "first")
+		y.awaitRows(1, "effects")
+		consumer.stop()
+
+		s := y.open()
+		y.publish(replica{s, onceline.NewTopic[string](s, "orders", onceline.Ordered()), y.run(s)}, "second")
+		y.awaitRows(0, "onceline_outbox")
+		e.(localstack.Clocked).Advance(13 * 24 * time.Hour)
+		y.start(succeed)
+		y.awaitRows(2, "effects")
+	})
+}
+
+func TestRelayAndBridgeKeepAnIDThatAnotherTopicOfTheStreamHas(t *testing.T) {
+	const n = 20
+	onEachBroker(t, []string{"nats"}, func(y *system, _ localstack.Emulator) {
+		ctx, conn := y.Context(), y.dialBroker()
+		var js jetstream.JetStream
+		conn.As(&js)
+		_, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: "SHOP", Subjects: []string{"shop.>"}})
+		check(y.T, err)
+
+		s := y.open()
+		orders, invoices := onceline.NewTopic[string](s, "shop.orders"), onceline.NewTopic[string](s, "shop.invoices")
+		orders.Handle("billing", func(ctx context.Context, tx *sql.Tx, e event) error { return invoices.Publish(ctx, tx, e) })
+		for _, topic := range []*onceline.Topic[string]{invoices, onceline.NewTopic[string](s, "shop.archive")} {
+			topic.Handle("mail", func(ctx context.Context, tx *sql.Tx, e event) error {
+				return y.apply(ctx, tx, fmt.Sprint(e.Topic, e.ID))
+			})
+		}
+		y.publish(replica{s, orders, y.run(s)}, numbered("order", n)...)
+		y.awaitRows(n, "effects")
+
+		source := broker.Entity{Topic: "shop.orders", Group: "bridge"}
+		check(y.T, conn.Ensure(ctx, source))
+		from, err := broker.Subscribe(ctx, conn, source)
+		check(y.T, err)
+		to, err := conn.OpenPublisher(ctx, "shop.archive")
+		check(y.T, err)
+		b := bridge.New(from, to, bridge.Options{})
+		running, stop := context.WithCancel(ctx)
+		var done sync.WaitGroup
+		defer done.Wait()
+		defer stop()
+		done.Go(func() { _ = b.Run(running) })
+		y.awaitRows(2*n, "effects")
+	})
+}
