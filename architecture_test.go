@@ -98,7 +98,7 @@ var rules = []struct{ packages, imports string }{
 	{"internal/engine", "broker broker/driver dedup internal/failed internal/origin internal/receiveloop internal/sleep internal/warning"},
 	{"internal/roster", "broker dedup internal/sleep internal/sqlstore internal/sqltable internal/warning external"},
 	{"internal/failed internal/kept", "broker dedup internal/sleep internal/sqlstore internal/sqltable internal/warning"},
-	{"internal/reconcile", "broker broker/cloudevents internal/failed internal/kept internal/roster"},
+	{"internal/reconcile", "broker broker/cloudevents dedup internal/failed internal/kept internal/roster internal/sqltable"},
 	{"internal/sqltable", "broker dedup internal/sleep internal/sqlstore"},
 	{"internal/entities internal/redrive internal/transfer", "broker"},
 	{"internal/grace internal/throttle", "internal/sleep"},

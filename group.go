@@ -89,7 +89,7 @@ func (g *group) addToEngine(s *Service) {
 		RateLimit:     g.settings.rateLimit,
 		Took:          s.telemetry.stores.Took(dedupotel.Inbox, g.Consumer()),
 	}
-	if g.router.readsIDs() {
+	if g.router.readsIDs() || g.router.readsKeys() {
 		settings.Identify = g.router.identify
 	}
 	g.engine = s.engine.AddGroup(settings)

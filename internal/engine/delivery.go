@@ -69,7 +69,7 @@ func (g *Group) HandleDelivery(ctx context.Context, d *broker.Delivery) error {
 		g.countIfLate(&row.Message)
 		return nil
 	case outcome == dedup.Duplicate:
-		return nil
+		return g.acceptCopy(ctx, row)
 	case outcome == dedup.Failed:
 		return g.storeResult(ctx, row, g.resultOf(row, err))
 	case outcome == dedup.InFlight: // the table has the message or its key, or another replica has a copy
@@ -105,7 +105,8 @@ func (g *Group) storeAndAttempt(ctx context.Context, row *failed.Row, began time
 	a := g.add(failed.Addition{Row: row, Lease: g.lease(row)})
 	switch {
 	case a.outcome == dedup.Duplicate:
-		return nil
+		w.release()
+		return g.acceptCopy(ctx, row)
 	case a.outcome != dedup.Applied:
 		return g.leaveInBroker(ctx, a.err)
 	case a.Placement == failed.BehindFirstAttempt:
@@ -159,7 +160,7 @@ func (g *Group) storeResult(ctx context.Context, row *failed.Row, result failed.
 			}
 			return nil
 		case dedup.Duplicate:
-			return nil
+			return g.acceptCopy(ctx, row)
 		}
 
 		// After a timeout, the server keeps the attempt's marker locked until its statement ends.

@@ -22,7 +22,8 @@ type Settings struct {
 	// Select returns the one of Handlers that applies a message. It may be nil if there is only one.
 	Select func(*broker.Message) *Handler
 	// Identify, if not nil, reads the ID and the key of another producer's message into its fields.
-	// The receiver does that for a delivery. The engine calls it for a stored message without an ID.
+	// The receiver does that for a delivery. The engine calls it for a stored message without an ID,
+	// and for a restored one that has the producer's key.
 	Identify func(*broker.Message)
 	// Gate may be nil.
 	Gate Gate
@@ -63,6 +64,7 @@ type Group struct {
 	storing   *dedup.Inbox[*sql.Tx]
 	additions batcher[*addition]
 	steps     batcher[*step]
+	renewals  batcher[*renewal]
 
 	// delivered has the deliveries in flight, and leased the rows whose lease this replica holds.
 	delivered, leased markerSet
@@ -125,6 +127,7 @@ func (e *Engine) newGroup(s Settings) *Group {
 	g.storing = dedup.New(e.DB, g.Consumer, dedup.Options{MaxBatch: maxBatch, Took: s.Took})
 	g.additions = batcher[*addition]{conns: e.tableConns, run: g.addRows}
 	g.steps = batcher[*step]{conns: e.tableConns, run: g.advance}
+	g.renewals = batcher[*renewal]{conns: e.tableConns, run: g.renew}
 	return g
 }
 

@@ -120,6 +120,11 @@ func (g *Group) attemptLeased(w *worker, row *failed.Row) failed.Step {
 	if s, ok := g.identify(row); ok {
 		return s
 	}
+	if g.Identify != nil && row.Headers.Get(failed.HeaderProducerKey) != "" {
+		m := row.Message
+		g.Identify(&m)
+		row.Key = m.Key
+	}
 
 	// A row becomes a dead letter only after it was also interrupted while it was isolated.
 	h := g.handlerOf(&row.Message)

@@ -51,19 +51,21 @@ func (t *Table) Lookup(ctx context.Context, id string, consumers []string) (map[
 
 // inboxMarkers returns those of the markers that are committed in the inbox.
 func (t *Table) inboxMarkers(ctx context.Context, markers []dedup.Marker) (seen []dedup.Marker, err error) {
-	literal := func(i int) string { return blobLiteral(markers[i].Bytes[:]) }
-	query := "SELECT key FROM {table} WHERE key"
+	b := t.build()
+	var query string
 	switch t.dialect {
-	case sqlstore.MySQL:
-		query = "SELECT marker FROM {table} WHERE marker"
 	case sqlstore.Postgres:
-		query = "SELECT uuid_send(key) FROM {table} WHERE key"
-		literal = func(i int) string { return "'" + hex.EncodeToString(markers[i].Bytes[:]) + "'" }
+		list := join(len(markers), ",", func(i int) string { return hex.EncodeToString(markers[i].Bytes[:]) })
+		query = "SELECT uuid_send(key) FROM {table} WHERE key = ANY (" + b.argument("{"+list+"}") + "::text::uuid[])"
+	case sqlstore.MySQL:
+		query = "SELECT marker FROM {table} FORCE INDEX (PRIMARY) WHERE marker " + b.inMarkers(markers)
+	default:
+		query = "SELECT key FROM {table} WHERE key " + b.inMarkers(markers)
 	}
 
 	var m dedup.Marker
-	err = t.store.Sibling("onceline_marker").Query(ctx, t.db.SQL, []any{markerColumn{&m}}, func() { seen = append(seen, m) },
-		query+" IN ("+join(len(markers), ", ", literal)+")")
+	collect := sqltable.ScanInto([]any{markerColumn{&m}}, func() { seen = append(seen, m) })
+	err = t.read(ctx, sqlstore.Statement{SQL: t.store.Sibling("onceline_marker").Expand(query), Args: b.args, Each: collect})
 	return seen, err
 }
 

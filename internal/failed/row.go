@@ -42,12 +42,16 @@ func Consumer(topic, group string) string { return topic + "/" + group }
 
 // NewRow returns the row for a message, which must have an ID.
 func NewRow(consumer string, m broker.Message) *Row {
-	r := &Row{Message: m, consumer: consumer, marker: dedup.Marker{Bytes: [16]byte(markerOf(consumer, m.ID))}, token: rand.Int64()}
-	if m.Key != "" {
-		sum := sha256.Sum256([]byte(consumer + "\x00" + m.Key))
-		r.keyHash = int64(binary.BigEndian.Uint64(sum[:]) | 1<<62)
+	return &Row{Message: m, consumer: consumer, marker: markerOfID(consumer, m.ID), keyHash: keyHashOf(consumer, m.Key), token: rand.Int64()}
+}
+
+// keyHashOf returns zero for an empty key.
+func keyHashOf(consumer, key string) int64 {
+	if key == "" {
+		return 0
 	}
-	return r
+	sum := sha256.Sum256([]byte(consumer + "\x00" + key))
+	return int64(binary.BigEndian.Uint64(sum[:]) | 1<<62)
 }
 
 func markerOf(consumer, id string) []byte {

@@ -38,6 +38,7 @@ const (
 	scheduled = iota
 	blocked
 	dead
+	finished
 )
 
 // The states of a row, for SQL texts.

@@ -232,7 +232,8 @@ func (t *Table) changeStatements(rows []*Row, heads map[dedup.Marker]head, c Cha
 				tally.Blocked++
 			}
 		}
-		return update("due = CASE WHEN due > {now} THEN {now} ELSE due END")
+		// An unchecked row must wait for its restore, or it could overtake silently.
+		return update("due = CASE WHEN due > {now} AND due < " + b.after(holdTime/2) + " THEN {now} ELSE due END")
 	case Discard:
 		return update(b.finishedWith(deletedToken, c.lifetime))
 	}

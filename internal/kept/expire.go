@@ -15,9 +15,9 @@ import (
 // index on them.
 const OutboxBatch = 10 * pageSize
 
-// inOutbox returns those of the IDs that are in a topic's outbox.
-func (t *Table) inOutbox(ctx context.Context, topic string, ids []string) (map[string]bool, error) {
-	found := map[string]bool{}
+// inOutbox counts the rows that a topic's outbox has of each ID.
+func (t *Table) inOutbox(ctx context.Context, topic string, ids []string) (map[string]int, error) {
+	found := map[string]int{}
 	if len(ids) == 0 {
 		return found, nil
 	}
@@ -27,15 +27,15 @@ func (t *Table) inOutbox(ctx context.Context, topic string, ids []string) (map[s
 	}
 
 	// With a subquery PostgreSQL hashes the list, also in a prepared statement.
-	query := "SELECT DISTINCT id FROM {table} WHERE topic = ? AND (id IN (SELECT decode(unnest(?::text::text[]), 'hex'))) IS TRUE"
+	query := "SELECT id FROM {table} WHERE topic = ? AND (id IN (SELECT decode(unnest(?::text::text[]), 'hex'))) IS TRUE"
 	args := []any{topic, "{" + strings.Join(texts, ",") + "}"}
 	if t.store.Dialect != sqlstore.Postgres {
 		query = "SELECT id FROM {table} WHERE topic = ? AND id IN (x'" + strings.Join(texts, "', x'") + "')"
 		args = args[:1]
 	}
 
-	var id string
-	err := t.store.Sibling("onceline_outbox").Query(ctx, t.store.DB.SQL, []any{&id}, func() { found[id] = true }, query, args...)
+	var id []byte
+	err := t.store.Sibling("onceline_outbox").Query(ctx, t.store.DB.SQL, []any{&id}, func() { found[string(id)]++ }, query, args...)
 	return found, err
 }
 
@@ -92,7 +92,7 @@ func (t *Table) expireEvents(ctx context.Context, topic string, expired []Event,
 	for _, e := range expired {
 		all := copies[e.ID]
 		hasLiveCopy := slices.ContainsFunc(all, func(c Event) bool { return c.expires >= now })
-		if unsent[e.ID] || hasLiveCopy && all[0].Seq == e.Seq {
+		if unsent[e.ID] > 0 || hasLiveCopy && all[0].Seq == e.Seq {
 			stay = append(stay, e)
 		} else {
 			leave = append(leave, e)

@@ -24,6 +24,8 @@ type Event struct {
 	Due time.Time
 	// InOrder is set if the event has a key, and was not delayed.
 	InOrder bool
+	// Unsent is set by [Table.FirstCopies] if all copies of the ID are still in the outbox.
+	Unsent bool
 
 	keyHash, expires, size int64
 }
@@ -31,9 +33,12 @@ type Event struct {
 // events returns the events of the rest of a query, in which k is the table.
 func (t *Table) events(ctx context.Context, rest string, args ...any) (events []Event, err error) {
 	var e Event
+	var id, key []byte
 	var due int64
-	into := []any{&e.Topic, &e.ID, &e.Key, &e.Seq, &due, &e.keyHash, &e.expires, &e.size}
+	into := []any{&e.Topic, &id, &key, &e.Seq, &due, &e.keyHash, &e.expires, &e.size}
 	err = t.query(ctx, into, func() {
+		e.ID = string(id)
+		e.Key = string(key)
 		e.Due = time.UnixMicro(due)
 		e.InOrder = e.keyHash != 0
 		events = append(events, e)
@@ -122,15 +127,15 @@ func (t *Table) copiesOf(ctx context.Context, topic string, ids []string) (map[s
 	return copies, nil
 }
 
-// Sent returns the first copy of each of the distinct IDs that is still kept, and no longer in the
-// outbox. Its Due is the earliest of all copies. Each call reads the topic's whole outbox.
-func (t *Table) Sent(ctx context.Context, topic string, ids []string) (events []Event, err error) {
-	unsent, err := t.inOutbox(ctx, topic, ids)
+// FirstCopies returns the first copy of each of the distinct IDs that is still kept. Its Due is the
+// earliest of all copies, and Unsent is valid. Each call reads the topic's whole outbox.
+func (t *Table) FirstCopies(ctx context.Context, topic string, ids []string) (events []Event, err error) {
+	// The copies are read first, so that one that is published in between doesn't count as sent.
+	copies, err := t.copiesOf(ctx, topic, ids)
 	if err != nil {
 		return nil, err
 	}
-	ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return unsent[id] })
-	copies, err := t.copiesOf(ctx, topic, ids)
+	unsent, err := t.inOutbox(ctx, topic, ids)
 	if err != nil {
 		return nil, err
 	}
@@ -139,6 +144,7 @@ func (t *Table) Sent(ctx context.Context, topic string, ids []string) (events []
 		if all := copies[id]; len(all) > 0 {
 			first := all[0]
 			first.Due = slices.MinFunc(all, func(a, b Event) int { return a.Due.Compare(b.Due) }).Due
+			first.Unsent = unsent[id] >= len(all)
 			events = append(events, first)
 		}
 	}

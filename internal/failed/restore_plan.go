@@ -1,0 +1,189 @@
+package failed
+
+import (
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/internal/sqlstore"
+)
+
+// queue has the rows of a key that is locked.
+type queue struct {
+	rows []head
+	// running is the scheduled row, if its attempt has begun. It must be left alone.
+	running dedup.Marker
+}
+
+func (h *head) isHold() bool { return h.state < dead && h.applied && h.timeLeft() > holdTime/4 }
+
+// sort sorts the rows by seq. A hold directly follows its dead letter, although it was inserted later.
+func (q *queue) sort() {
+	seqs := map[dedup.Marker]int64{}
+	for _, h := range q.rows {
+		seqs[h.marker] = h.seq
+	}
+	place := func(h head) int64 {
+		if seq, ok := seqs[counterpart(h.marker)]; ok && h.isHold() {
+			return 2*seq + 1
+		}
+		return 2 * h.seq
+	}
+	slices.SortFunc(q.rows, func(a, b head) int { return cmp.Compare(place(a), place(b)) })
+}
+
+// lockQueues reads the rows of locked keys. It also locks their scheduled rows, because a replica
+// leases those without the lock of the key.
+func (t *Table) lockQueues(ctx context.Context, session sqlstore.Session, keys []int64) (map[int64]*queue, error) {
+	queues := map[int64]*queue{}
+	var first []dedup.Marker
+	err := session.Run(ctx, t.rowsOfKeys(keys, unlimited, func(h head) {
+		if queues[h.keyHash] == nil {
+			queues[h.keyHash] = &queue{}
+		}
+		queues[h.keyHash].rows = append(queues[h.keyHash].rows, h)
+		if h.state == scheduled {
+			first = append(first, h.marker)
+		}
+	}))
+	if err != nil {
+		return nil, err
+	}
+	locked := map[dedup.Marker]head{}
+	if len(first) > 0 {
+		if err := session.Run(ctx, t.lockRows(first, locked)); err != nil {
+			return nil, err
+		}
+	}
+
+	for _, q := range queues {
+		q.sort()
+		for _, h := range q.rows {
+			current, isOurs := locked[h.marker]
+			if h.state == scheduled && !h.isHold() && !h.isUnchecked() && (!isOurs || current.starts > 0 || current.applied) {
+				q.running = h.marker
+			}
+		}
+	}
+	return queues, nil
+}
+
+// checkPlan has the changes with which a [KeyCheck] ends.
+type checkPlan struct {
+	released, overtaken, orderLost []dedup.Marker
+	// demoted has the scheduled rows that become blocked, so that the oldest row can be scheduled.
+	demoted []dedup.Marker
+	// appended has the rows that get a new seq, in this order.
+	appended []placedRow
+}
+
+// placedRow is a row with its place in the order of its key.
+type placedRow struct {
+	head
+	rank      int
+	isNewHold bool
+}
+
+func (p *checkPlan) addKey(c *KeyCheck, key *checkedKey, q *queue, holdKey bool) {
+	waiting := map[dedup.Marker]bool{}
+	for _, h := range q.rows {
+		waiting[h.marker] = h.marker != q.running
+	}
+	lastRun := key.lastRun
+	for marker, rank := range key.ranks {
+		if !waiting[marker] { // it is running, or has finished since it was observed
+			lastRun = max(lastRun, rank)
+		}
+	}
+
+	var placed []placedRow
+	highest := 0
+	for _, h := range q.rows {
+		if h.marker == q.running {
+			continue
+		}
+		if h.state == scheduled {
+			p.demoted = append(p.demoted, h.marker)
+		}
+
+		// A row that the producer doesn't know stays behind the rows that are ahead of it.
+		rank := cmp.Or(key.ranks[h.marker], key.ranks[counterpart(h.marker)], highest)
+		highest = max(highest, rank)
+		placed = append(placed, placedRow{head: h, rank: rank})
+
+		if before := c.rows[h.marker]; h.isUnchecked() && before.isUnchecked() && p.decide(h.marker, key.ranks[h.marker], lastRun) && holdKey {
+			placed = append(placed, placedRow{head: h, rank: rank, isNewHold: true})
+		}
+	}
+	p.reorder(placed)
+}
+
+// decide plans the change of an unchecked row, and reports whether it becomes a dead letter.
+func (p *checkPlan) decide(marker dedup.Marker, rank, lastRun int) (isDead bool) {
+	switch {
+	case rank == 0:
+		p.orderLost = append(p.orderLost, marker)
+	case rank < lastRun:
+		p.overtaken = append(p.overtaken, marker)
+	default:
+		p.released = append(p.released, marker)
+		return false
+	}
+	return true
+}
+
+// reorder plans the moves that sort the rows of a key by their ranks. A row can only move to the
+// end, so all rows move from the first one that is out of place.
+func (p *checkPlan) reorder(rows []placedRow) {
+	slices.SortStableFunc(rows, func(a, b placedRow) int { return cmp.Compare(a.rank, b.rank) })
+	for i := 1; i < len(rows); i++ {
+		if rows[i].isNewHold || rows[i].seq < rows[i-1].seq {
+			p.appended = append(p.appended, rows[i:]...)
+			return
+		}
+	}
+}
+
+// sqlReleased makes an unchecked row due for its first attempt.
+const sqlReleased = "due = {now}, reason = '', last_error = ''"
+
+func (p *checkPlan) statements(t *Table) (statements []sqlstore.Statement) {
+	update := func(markers []dedup.Marker, assignments func(*builder) string) {
+		for part := range slices.Chunk(markers, maxList) {
+			b := t.build()
+			statements = append(statements, b.statement("UPDATE "+t.by(markerIndex)+" SET "+assignments(b)+" WHERE marker "+b.inMarkers(part)))
+		}
+	}
+	deadLetter := func(err error) func(*builder) string {
+		reason, text := describe(err)
+		return func(b *builder) string {
+			return "state = " + sqlDead + ", due = {now}, token = " + b.number(rand.Int64()) + ", reason = " + b.argument(reason) + ", last_error = " + b.argument(text)
+		}
+	}
+	update(p.demoted, func(*builder) string { return "state = " + sqlBlocked })
+	update(p.released, func(*builder) string { return sqlReleased })
+	update(p.overtaken, deadLetter(errOvertaken))
+	update(p.orderLost, deadLetter(errOrderLost))
+
+	for _, r := range p.appended {
+		if r.isNewHold {
+			statements = append(statements, t.insert([]newRow{newHold(&Row{marker: r.marker, keyHash: r.keyHash}, true)}))
+		} else {
+			statements = append(statements, t.moveToEnd(r.marker))
+		}
+	}
+	return statements
+}
+
+// moveToEnd returns the statement that gives a row the next seq.
+func (t *Table) moveToEnd(marker dedup.Marker) sqlstore.Statement {
+	b := t.build()
+	where := " WHERE marker " + b.inMarkers([]dedup.Marker{marker})
+	if t.dialect == sqlstore.Postgres {
+		return b.statement("UPDATE {table} SET seq = DEFAULT" + where)
+	}
+	const columns = "marker, consumer, key_hash, state, due, token, attempts, starts, reason, last_error, " + messageColumns
+	return b.statement("REPLACE INTO {table} (" + columns + ") SELECT " + columns + " FROM " + t.by(markerIndex) + where)
+}

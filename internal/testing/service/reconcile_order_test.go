@@ -1,0 +1,290 @@
+package service
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/onceline/onceline"
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/failed"
+	"github.com/onceline/onceline/internal/reconcile"
+)
+
+// deadIDs returns the IDs of the dead letters, whose errors must contain text.
+func (p *pair) deadIDs(r replica, text string) (ids []string) {
+	p.Helper()
+	for _, d := range p.deadLetters(r.Service, onceline.DeadLetterFilter{}) {
+		if !strings.Contains(d.Error, text) {
+			p.Errorf("the error of %s: %s", d.ID, d.Error)
+		}
+		ids = append(ids, d.ID)
+	}
+	return ids
+}
+
+func (p *pair) redrive(r replica) {
+	p.Helper()
+	_, err := r.DeadLetters().Retry(p.Context(), onceline.DeadLetterFilter{All: true})
+	check(p.T, err)
+	p.drain()
+}
+
+func TestOvertakenEventBecomesADeadLetter(t *testing.T) {
+	onEachPair(t, func(p *pair) {
+		r := p.bill(succeed)
+		p.lose("k-1", "k-2", "other-1")
+		p.pass("k-3")
+		p.lose("k-4", "k-5")
+		p.drain()
+
+		equal(p.T, "result", []reconcile.Restored{p.restore(everything)}, reconcile.Restored{Stored: 5, DeadLetters: 2})
+		p.drain()
+		equal(p.T, "dead letters", p.deadIDs(r, "a later event of its key has already run"), "k-1", "k-2")
+		p.expect(everything, counts{Done: 4, Dead: 2})
+		p.redrive(r)
+		equal(p.T, "effects", p.applied("k"), "k-3", "k-4", "k-5", "k-1", "k-2")
+	})
+}
+
+func TestRestoredEventRunsBeforeLaterOnesThatWait(t *testing.T) {
+	onEachPair(t, func(p *pair) {
+		var isFixed atomic.Bool
+		p.bill(func(_ context.Context, _ *sql.Tx, e event) error {
+			if e.ID == "k-2" && !isFixed.Load() {
+				return broker.Postpone(nil, time.Hour)
+			}
+			return nil
+		})
+		p.lose("k-1")
+		p.pass("k-2")
+		p.lose("k-3")
+		p.pass("k-4")
+		p.deliver("k-foreign")
+		p.awaitRows(3, waitingRows)
+
+		equal(p.T, "result", []reconcile.Restored{p.restore(everything)}, reconcile.Restored{Stored: 2})
+		p.awaitRows(1, "onceline_failed WHERE state = 3")
+		equal(p.T, "effects while k-2 waits", p.applied(""), "k-1")
+		isFixed.Store(true)
+		p.exec("UPDATE onceline_failed SET due = 0 WHERE state = 0")
+		p.drain()
+		equal(p.T, "effects", p.applied(""), "k-1", "k-2", "k-3", "k-4", "k-foreign")
+	})
+}
+
+func TestRestoreWaitsForARunningHandler(t *testing.T) {
+	onEachPair(t, func(p *pair) {
+		running, proceed := make(chan string, 10), make(chan struct{})
+		r := p.bill(func(_ context.Context, _ *sql.Tx, e event) error {
+			if (e.ID == "late-2" || e.ID == "slow-1") && e.Attempt == 1 {
+				running <- e.ID
+				<-proceed
+				if e.ID == "slow-1" {
+					return errRefused
+				}
+			}
+			return nil
+		}, onceline.Backoff(broker.FixedBackoff(time.Millisecond)))
+		p.lose("late-1")
+		first := p.compare(everything) // it doesn't select late-2
+		p.pass("late-2", "slow-1")
+		p.lose("slow-2")
+		p.await("the handlers", func() bool { return len(running) == 2 })
+
+		var restores sync.WaitGroup
+		restores.Go(func() {
+			if _, err := first.Restore(p.Context(), p.consumerDB, false); err != nil {
+				p.Error(err)
+			}
+		})
+		p.awaitRows(1, waitingRows)
+		restores.Go(func() { p.restore(everything) })
+		time.Sleep(time.Second)
+		equal(p.T, "rows while the handlers run", []int{p.count("onceline_failed")}, 1)
+		close(proceed)
+		restores.Wait()
+
+		p.drain()
+		equal(p.T, "dead letters", p.deadIDs(r, "later event"), "late-1")
+		equal(p.T, "effects", append(p.applied("late"), p.applied("slow")...), "late-2", "slow-1", "slow-2")
+	}, "postgres", "mysql") // on SQLite, a handler locks the whole database
+}
+
+func TestLaterCallThatIsRunningCountsAsOvertaking(t *testing.T) {
+	onEachPair(t, func(p *pair) {
+		running, proceed := make(chan string, 10), make(chan struct{})
+		defer close(proceed)
+		r := p.consume(func(orders *onceline.Topic[string]) {
+			orders.HandleExternal("billing", func(_ context.Context, _ string, e event) error { running <- e.ID; <-proceed; return nil })
+		}, onceline.Ordered())
+		p.lose("k-1")
+		p.pass("k-2")
+		p.lose("k-3")
+		p.await("the call", func() bool { return len(running) == 1 })
+
+		_, err := p.compare(everything).Restore(p.Context(), p.consumerDB, true)
+		check(p.T, err)
+		equal(p.T, "dead letters", p.deadIDs(r, "later event"), "k-1")
+		equal(p.T, "scheduled and blocked rows", []int{p.count("onceline_failed WHERE state = 0"), p.count("onceline_failed WHERE state = 1")}, 1, 1)
+	})
+}
+
+func TestSecondRunFinishesTheRowsOfAKilledOne(t *testing.T) {
+	onEachPair(t, func(p *pair) {
+		r := p.bill(succeed)
+		p.lose("a-1", "b-1")
+		p.pass("b-2")
+		p.drain()
+
+		// The run was killed after its first commit.
+		table, err := failed.Open(p.Context(), p.consumerDB, false)
+		check(p.T, err)
+		for _, id := range []string{"a-1", "b-1"} {
+			row := failed.NewRow("orders/billing", broker.Message{ID: id, Key: id[:1], Body: []byte(`"` + id + `"`)})
+			check(p.T, table.Restore(p.Context(), []*failed.Addition{{Row: row, Result: failed.UncheckedResult()}}))
+		}
+		p.deliver("a-1")
+		p.pass("a-2")
+		p.awaitRows(3, waitingRows)
+		selected, err := table.SelectWaiting(p.Context(), failed.Filter{})
+		check(p.T, err)
+		_, err = table.ChangeWaiting(p.Context(), selected, failed.Change{Action: failed.RunNow})
+		check(p.T, err)
+		p.expect(everything, counts{Done: 1, Waiting: 1, Missing: 2})
+
+		equal(p.T, "result", []reconcile.Restored{p.restore(everything)}, reconcile.Restored{DeadLetters: 1})
+		p.drain()
+		equal(p.T, "effects", p.applied("a"), "a-1", "a-2")
+		equal(p.T, "dead letters", p.deadIDs(r, "later event"), "b-1")
+	})
+}
+
+func TestRestoreHonoursHoldKey(t *testing.T) {
+	onEachPair(t, func(p *pair) {
+		var isFixed atomic.Bool
+		r := p.bill(func(_ context.Context, _ *sql.Tx, e event) error {
+			if e.ID == "held-2" && !isFixed.Load() {
+				return broker.Poison(errRefused)
+			}
+			return nil
+		}, onceline.HoldKey())
+		p.lose("k-1", "held-1")
+		p.pass("k-2", "held-2", "held-3")
+		p.lose("k-3", "held-4")
+		p.awaitRows(1, "effects")
+		p.awaitRows(2, waitingRows)
+
+		p.restore(everything)
+		p.pass("k-4")
+		p.awaitRows(2, "effects")
+		p.awaitRows(2+4, waitingRows) // two holds, and two events behind each
+		time.Sleep(1500 * time.Millisecond)
+		equal(p.T, "effects while the keys are held", p.applied(""), "k-2", "held-1")
+
+		isFixed.Store(true)
+		p.redrive(r)
+		equal(p.T, "effects", append(p.applied("k"), p.applied("held")...), "k-2", "k-1", "k-3", "k-4", "held-1", "held-2", "held-3", "held-4")
+	})
+}
+
+func TestEventsWithoutAnOrderAreRestoredAsTheyAre(t *testing.T) {
+	for name, start := range map[string]func(p *pair){
+		"unordered":  func(p *pair) { p.consume(p.handling(succeed)) },
+		"NoKeyOrder": func(p *pair) { p.bill(succeed, onceline.NoKeyOrder()) },
+		"delayed":    func(p *pair) { p.bill(succeed) },
+	} {
+		pairInVirtualTime(t, time.Hour, func(p *pair) {
+			start(p)
+			first := event{ID: "k-1", Key: "k", Value: "k-1"}
+			if name == "delayed" {
+				first.NotBefore = time.Now().Add(time.Second)
+			}
+			check(p.T, p.producer.InTx(p.Context(), func(tx *sql.Tx) error { return p.producer.orders.Publish(p.Context(), tx, first) }))
+			p.pass("k-2")
+			time.Sleep(2 * time.Second)
+			p.shop.exec("DELETE FROM onceline_outbox")
+
+			p.restore(everything)
+			p.drain()
+			equal(p.T, name, p.applied(""), "k-2", "k-1")
+		})
+	}
+}
+
+func TestGroupWithItsOwnKeysGetsThemAndIsNotReorderedSilently(t *testing.T) {
+	pairInVirtualTime(t, time.Hour, func(p *pair) {
+		r := p.consume(p.handling(func(ctx context.Context, tx *sql.Tx, e event) error { return p.apply(ctx, tx, "key "+e.Key) }),
+			onceline.Ordered(), onceline.KeyFrom(func(m *broker.Message) string { return "of " + m.ID }))
+		p.lose("k-1", "keyless")
+
+		p.restore(everything)
+		p.drain()
+		equal(p.T, "dead letters", p.deadIDs(r, "KeyFrom"), "k-1")
+		p.redrive(r)
+		equal(p.T, "keys", p.applied("key "), "key of keyless", "key of k-1")
+	})
+}
+
+func TestRestoreOfAPeriodDoesNotOvertakeEarlierEventsOfItsKeys(t *testing.T) {
+	pairInVirtualTime(t, time.Hour, func(p *pair) {
+		p.bill(succeed)
+		p.lose("k-1", "other-1")
+		time.Sleep(time.Minute)
+		p.lose("k-2")
+
+		equal(p.T, "result", []reconcile.Restored{p.restore(reconcile.Request{Since: 30 * time.Second})}, reconcile.Restored{Stored: 2, Earlier: 1})
+		p.drain()
+		equal(p.T, "effects", p.applied(""), "k-1", "k-2")
+	})
+}
+
+func TestRestoreDoesNotOvertakeAnEventThatItSawInTheOutbox(t *testing.T) {
+	pairInVirtualTime(t, time.Hour, func(p *pair) {
+		p.bill(succeed)
+		p.shop.publish(p.producer, "k-1", "k-2")
+		p.shop.exec("DELETE FROM onceline_outbox WHERE seq = 2") // the relay sent both between two queries
+		equal(p.T, "result", []reconcile.Restored{p.restore(everything)}, reconcile.Restored{})
+	})
+}
+
+// The backlog has more events than one page, one check or one key's page can hold.
+func TestRestoringABacklogTwiceAtOnceCreatesNoDeadLetter(t *testing.T) {
+	onEachPair(t, func(p *pair) {
+		p.config.Store.LockTimeout = time.Minute
+		r := p.bill(succeed)
+		r.stop()
+		ids := numbered("hot-", 950)
+		for key := range 250 {
+			ids = append(ids, fmt.Sprint("k", key, "-0"))
+		}
+		p.lose(ids...)
+
+		var restores sync.WaitGroup
+		var stored atomic.Int64
+		for range 2 {
+			restores.Go(func() { stored.Add(p.restore(everything).Stored) })
+		}
+		restores.Wait()
+		equal(p.T, "stored", []int64{stored.Load()}, 1200)
+		p.expect(everything, counts{Waiting: 1200})
+		equal(p.T, "scheduled rows", []int{p.count("onceline_failed WHERE state = 0")}, 251)
+
+		var order []string
+		rows, err := p.db.Query("SELECT id FROM onceline_failed ORDER BY seq")
+		check(p.T, err)
+		defer rows.Close()
+		for rows.Next() {
+			var id string
+			check(p.T, rows.Scan(&id))
+			order = append(order, id)
+		}
+		equal(p.T, "the order", []bool{slices.Equal(order, ids)}, true)
+	})
+}
