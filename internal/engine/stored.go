@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/onceline/onceline/broker"
@@ -158,27 +157,6 @@ func (g *Group) attemptLeased(w *worker, row *failed.Row) failed.Step {
 		return failed.Step{Row: row, Result: failed.Result{Delay: pollInterval}}
 	}
 	return failed.Step{Row: row, Result: failed.Result{Delay: contentionDelay}}
-}
-
-// identify replaces a row without an ID by one with the ID that the group can now read, unless that
-// is a copy. It returns the step that ends the old row, or false if the row stays as it is.
-func (g *Group) identify(row *failed.Row) (failed.Step, bool) {
-	if g.Identify == nil || !strings.HasPrefix(row.ID, noIDPrefix) {
-		return failed.Step{}, false
-	}
-	m := row.Message
-	m.ID = ""
-	g.Identify(&m)
-	if m.ID == "" || m.ID == row.ID {
-		return failed.Step{}, false
-	}
-
-	a := g.add(failed.Addition{Row: g.newRow(m)})
-	if a.outcome != dedup.Applied && a.outcome != dedup.Duplicate {
-		return failed.Step{Row: row, Result: failed.Result{Delay: pollInterval}}, true
-	}
-	g.alarm.set(0)
-	return failed.Step{Row: row, Succeeded: true}, true
 }
 
 // step is a request to the table, and the error of its transaction.

@@ -20,6 +20,8 @@ type Filter struct {
 	Waiting bool
 
 	Topic, Group, ID string
+	// IDPrefix matches the beginning of the ID.
+	IDPrefix string
 	// Reason matches the whole of a dead letter's Reason or Error.
 	Reason string
 	// Seqs selects the dead letters that have one of these values as their Seq.
@@ -50,6 +52,9 @@ func (f Filter) where() (clause string, args []any) {
 	}
 	if f.ID != "" {
 		add("id = ?", []byte(f.ID))
+	}
+	if f.IDPrefix != "" {
+		add("substr(id, 1, ?) = ?", len(f.IDPrefix), []byte(f.IDPrefix))
 	}
 	if f.Reason != "" {
 		add("("+shownReason+" = ? OR last_error = ?)", f.Reason, f.Reason)

@@ -140,20 +140,26 @@ func TestOptionsApplyToTheBrokersDeadLettersAndToTestHandler(t *testing.T) {
 	})
 }
 
-func TestCloudEventsApplyToRetriedDeadLettersWithoutAnID(t *testing.T) {
-	y := newSystem(t, "sqlite")
-	s := y.open()
-	for range 2 {
-		y.storeWithoutID(string(structured("", "p1", `,"partitionkey":"k","data":"tea"`).Body))
-	}
-	typed(s, "paid", onceline.CloudEvents()).Handle("billing", func(ctx context.Context, tx *sql.Tx, e event) error {
-		return y.apply(ctx, tx, e.Key+"/"+e.ID+"/"+e.Value)
+func TestRetriedDeadLettersWithoutAnIDGetTheirKeyAndKeepTheirOrder(t *testing.T) {
+	onEachStore(t, func(y *system) {
+		s := y.open()
+		var want []string
+		for _, id := range numbered("p", 12) {
+			y.storeWithoutID(string(structured("", id, `,"partitionkey":"k","data":"tea"`).Body))
+			want = append(want, "k/psp "+id+"/tea")
+		}
+		y.storeWithoutID(string(structured("", "p0", `,"partitionkey":"k","data":"a copy"`).Body))
+		typed(s, "paid", onceline.CloudEvents()).Handle("billing", func(ctx context.Context, tx *sql.Tx, e event) error {
+			return y.apply(ctx, tx, e.Key+"/"+e.ID+"/"+e.Value)
+		})
+
+		_, err := s.DeadLetters().Retry(y.Context(), onceline.DeadLetterFilter{All: true})
+		check(y.T, err)
+		y.exec("UPDATE onceline_failed SET due = 1000 - seq") // rows that are due together may be leased in any order
+		y.run(s)
+		y.awaitRows(0, "onceline_failed WHERE state < 3")
+		equal(y.T, "effects", y.applied(""), want...)
 	})
-	y.run(s)
-	_, err := s.DeadLetters().Retry(t.Context(), onceline.DeadLetterFilter{All: true})
-	check(t, err)
-	y.awaitRows(0, "onceline_failed WHERE state < 3")
-	equal(t, "effects", y.applied(""), "k/psp p1/tea")
 }
 
 func TestOptionThatFindsNothingKeepsTheBrokersValue(t *testing.T) {
@@ -270,7 +276,7 @@ func TestOwnCloudEventKeepsItsIDOnEachBroker(t *testing.T) {
 			return invoiced.Publish(ctx, tx, e)
 		})
 		record := func(_ context.Context, _ string, e event) error {
-			calls.add(fmt.Sprint(e.ID, "|", e.Key, "|", e.Type, "|", e.Value, "|", e.Headers.Get("header11")))
+			calls.add(fmt.Sprint("|", e.ID, "|", e.Key, "|", e.Type, "|", e.Value, "|", e.Headers.Get("header11")))
 			if e.Group == "reading" {
 				calls.add(fmt.Sprint(e.Headers.Values("ce-source"), e.Headers.Values("ce-subject")))
 			}
@@ -284,7 +290,7 @@ func TestOwnCloudEventKeepsItsIDOnEachBroker(t *testing.T) {
 		y.sendTo(s, "orders", structured("m1", "p1", members), structured("m2", "p1", members))
 		y.await("both groups", func() bool { return len(calls.all()) == 3 })
 		all := strings.Join(calls.all(), "\n")
-		equal(y.T, all, []int{strings.Count(all, "invoice 17%|key 1|invoiced é|tea|x"), strings.Count(all, "[invoices] [order 17]")}, 2, 1)
+		equal(y.T, all, []int{strings.Count(all, "|invoice 17%|key 1|invoiced é|tea|x"), strings.Count(all, "[invoices] [order 17]")}, 2, 1)
 	})
 }
 
