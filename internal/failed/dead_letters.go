@@ -193,10 +193,14 @@ func (t *Table) Pages(ctx context.Context, f Filter) iter.Seq2[[]DeadLetter, err
 				yield(nil, err)
 				return
 			}
-			if len(page) == 0 || !yield(page, nil) || len(page) < batchSize {
+			if len(page) == 0 {
 				return
 			}
-			after = page[batchSize-1].Seq
+
+			after = page[len(page)-1].Seq // the loop's body may change the page
+			if !yield(page, nil) || len(page) < batchSize {
+				return
+			}
 		}
 	}
 }
