@@ -5,24 +5,47 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/onceline/onceline/broker"
 	brokerotel "github.com/onceline/onceline/broker/otel"
+	"github.com/onceline/onceline/internal/sleep"
 	"github.com/onceline/onceline/internal/warning"
 )
 
-// watchBacklog exports a group's backlog until ctx ends, or a query is denied. The group sets
-// received with each delivery.
+// deniedBacklogPause is the time between two attempts to query a backlog without the permission.
+const deniedBacklogPause = 5 * time.Minute
+
+// watchBacklog exports a group's backlog until ctx ends. The group sets received with each delivery.
+// The permission for it is optional. While that is missing, nothing is exported, so no alert stays on.
 func (r *run) watchBacklog(ctx context.Context, conn broker.Conn, g *group, received *atomic.Bool) error {
+	report := warning.About{Topic: g.entity.Topic, Group: g.name}.Hook(r.report)
+	for first := true; ; first = false {
+		began := time.Now()
+		err := r.watchBacklogUntilDenied(ctx, conn, g, received, report)
+		if !errors.Is(err, broker.ErrUnauthorized) {
+			return err
+		}
+
+		if first || time.Since(began) > deniedBacklogPause { // otherwise it is the same denial
+			report(fmt.Errorf("the backlog of group %s is not exported while its query is denied: %w", g.Consumer(), err))
+		}
+		if !sleep.For(ctx, deniedBacklogPause) {
+			return nil
+		}
+	}
+}
+
+func (r *run) watchBacklogUntilDenied(ctx context.Context, conn broker.Conn, g *group, received *atomic.Bool, report func(error)) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	report := warning.About{Topic: g.entity.Topic, Group: g.name}.Hook(r.report)
 
+	var denial error // WatchBacklog waits for its hook
 	o := brokerotel.BacklogOptions{ErrorHook: func(err error) {
 		switch {
-		case errors.Is(err, broker.ErrUnauthorized): // the permission is optional, so no alert may stay on
+		case errors.Is(err, broker.ErrUnauthorized):
+			denial = err
 			stop()
-			report(fmt.Errorf("the backlog of group %s is not exported; grant the permission and restart the service to get it: %w", g.Consumer(), err))
 		case !errors.Is(err, broker.ErrUnsupported):
 			report(err)
 		}
@@ -33,7 +56,8 @@ func (r *run) watchBacklog(ctx context.Context, conn broker.Conn, g *group, rece
 
 	e := backlogEntity(g.entity)
 	e.DeadLetter = "" // the table has the dead letters
-	return r.telemetry.brokers.WatchBacklog(ctx, conn, e, o)
+	err := r.telemetry.brokers.WatchBacklog(ctx, conn, e, o)
+	return errors.Join(err, denial)
 }
 
 // backlogEntity returns the entity with which the backlog of a group is queried.

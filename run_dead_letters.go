@@ -23,17 +23,22 @@ const (
 // collectDeadLetters moves the messages of a group's dead-letter topic to the table, until ctx ends.
 // The group works without that topic, so it is no error if the topic is missing.
 func (r *run) collectDeadLetters(ctx context.Context, conn broker.Conn, g *group) error {
+	about := warning.About{Topic: g.entity.Topic, Group: g.name}
+	drained := false
 	for failures := 0; ctx.Err() == nil; {
 		err := r.consumeDeadLetters(ctx, conn, g)
-		if err == nil {
+		if !errors.Is(err, broker.ErrNotFound) {
+			// A later drain must log in again, so it can be denied during an outage of the identity
+			// provider that the group's own consumer survives.
+			if broker.IsPermanent(err) && !drained {
+				return err
+			}
+			drained = drained || err == nil
+			r.report(about.Wrap(err))
 			sleep.For(ctx, deadLetterInterval-time.Minute+rand.N(2*time.Minute)) // spreads the replicas
 			continue
 		}
-		if !errors.Is(err, broker.ErrNotFound) {
-			return err
-		}
 
-		about := warning.About{Topic: g.entity.Topic, Group: g.name}
 		if !g.deadLettersMissing.Swap(true) {
 			failures = 0
 			r.report(about.Wrap(fmt.Errorf("group %s continues without its dead-letter topic %s; the broker may lose a message that it dead-letters until the topic exists again: %w",
