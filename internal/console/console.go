@@ -1,4 +1,4 @@
-// Package console serves the web console: backlogs, dead letters and the outbox.
+// Package console serves the web console: backlogs, waiting events, dead letters and the outbox.
 //
 // All pages are in one directory and link to each other by relative URLs, so the handler
 // works under any path prefix, with or without [http.StripPrefix].
@@ -20,6 +20,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/internal/failed"
+	"github.com/onceline/onceline/internal/find"
 	"github.com/onceline/onceline/internal/roster"
 )
 
@@ -31,6 +32,8 @@ type Options struct {
 	// Failed, if not nil, returns the table of failed messages, or [failed.ErrNoTable]. It is
 	// called for each use, so a table that a service creates later is found.
 	Failed func(ctx context.Context) (*failed.Table, error)
+	// Finder, if not nil, returns the topics and groups of the service that serves the console.
+	Finder func() find.Finder
 	// Faults, if not nil, marks the brokers as emulators, and adds the pages that publish a
 	// message and inject faults.
 	Faults Faults
@@ -98,7 +101,7 @@ type Console struct {
 
 	pauses       cache[roster.Pauses]
 	outboxCounts cache[map[string]dedup.OutboxBacklog]
-	failedCounts cache[[]failed.GroupCount]
+	failedCounts cache[failedGroups]
 	failedJobs   jobList
 
 	// ctx is the context of background work, which outlives the request that starts it.
@@ -140,6 +143,9 @@ func New(o Options) *Console {
 	if o.Failed != nil {
 		c.handle("GET /failed", c.showFailed)
 		c.handleChange("POST /failed", c.changeFailed)
+		c.handle("GET /waiting", c.showFailed)
+		c.handleChange("POST /waiting", c.changeFailed)
+		c.handle("GET /find", c.showFind)
 		c.handleStored("/failed-message", deadLettersTitle, c.loadFailedMessage)
 	}
 	if o.Faults != nil {

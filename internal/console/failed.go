@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,7 +19,12 @@ import (
 const failedPageSize = 25
 
 // failedGroups is the groups that have rows in the table of failed messages, the worst first.
-type failedGroups []failed.GroupCount
+type failedGroups []failedGroup
+
+type failedGroup struct {
+	failed.GroupCount
+	Paused, Unhandled bool
+}
 
 // Rows returns the rows that are shown.
 func (g failedGroups) Rows() failedGroups { return g[:min(len(g), maxRows)] }
@@ -27,15 +33,32 @@ func (c *Console) countFailed() {
 	if c.o.Failed == nil {
 		return
 	}
-	startCount(c, &c.failedCounts, func(ctx context.Context) ([]failed.GroupCount, error) {
+	startCount(c, &c.failedCounts, func(ctx context.Context) (failedGroups, error) {
 		table, err := c.o.Failed(ctx)
 		if errors.Is(err, failed.ErrNoTable) {
 			return nil, nil
 		} else if err != nil {
 			return nil, err
 		}
-		return table.Counts(ctx)
+		return c.readFailedGroups(ctx, table)
 	})
+}
+
+func (c *Console) readFailedGroups(ctx context.Context, table *failed.Table) (groups failedGroups, err error) {
+	counts, err := table.Counts(ctx)
+	if err != nil || len(counts) == 0 {
+		return nil, err
+	}
+	survey, err := c.finder(table, nil).Survey(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, n := range counts {
+		g := survey.Group(n.Topic, n.Group)
+		groups = append(groups, failedGroup{GroupCount: n, Paused: g.Paused, Unhandled: g.IsUnhandled()})
+	}
+	return groups, nil
 }
 
 func (c *Console) awaitFailedCounts(ctx context.Context, p *overviewPage) {
@@ -47,12 +70,12 @@ func (c *Console) awaitFailedCounts(ctx context.Context, p *overviewPage) {
 			p.Failed = append(p.Failed, g)
 		}
 	}
-	slices.SortStableFunc(p.Failed, func(a, b failed.GroupCount) int {
-		return cmp.Or(cmp.Compare(b.Dead, a.Dead), cmp.Compare(b.Retrying+b.Blocked, a.Retrying+a.Blocked))
+	slices.SortStableFunc(p.Failed, func(a, b failedGroup) int {
+		return cmp.Or(cmp.Compare(b.Dead, a.Dead), cmp.Compare(b.Waiting(), a.Waiting()))
 	})
 }
 
-// failedPage is the dead letters in the database, of one group or of all, by reason.
+// failedPage is the dead letters or the waiting messages in the database, of one group or of all, by reason.
 type failedPage struct {
 	failed.Filter // without the reason
 	Reasons       []*failedReason
@@ -62,7 +85,7 @@ type failedPage struct {
 	Next          string        // the parameter "after" of the next page, if there is one
 	Running       *job
 	jobResult
-	Action string // "retry" or "delete", on the confirmation page
+	Action failedAction // on the confirmation page
 
 	table   *failed.Table
 	request *request
@@ -73,12 +96,30 @@ type failedReason struct {
 	Title  string
 	Count  int64
 	Groups int
+	groups []failed.ReasonCount
 	text   string
 }
 
 // Name describes the groups that the page covers.
 func (p *failedPage) Name() string {
 	return cmp.Or(strings.Trim(p.Topic+"/"+p.Group, "/"), "all groups")
+}
+
+// path returns the page's name in URLs.
+func (p *failedPage) path() string {
+	if p.Waiting {
+		return "waiting"
+	}
+	return "failed"
+}
+
+// render writes a template under the page's tab.
+func (p *failedPage) render(c *Console, name string) {
+	title := deadLettersTitle
+	if p.Waiting {
+		title = waitingTitle
+	}
+	c.render(p.request, http.StatusOK, name, title, p)
 }
 
 // scope returns the parameters of the page's URL, followed by more.
@@ -88,7 +129,7 @@ func (p *failedPage) scope(more ...string) []string {
 
 // Link returns the page's URL with more parameters.
 func (p *failedPage) Link(more ...string) string {
-	return p.request.link("failed", p.scope(more...)...)
+	return p.request.link(p.path(), p.scope(more...)...)
 }
 
 // currentFilter selects the dead letters with the current reason.
@@ -99,11 +140,16 @@ func (p *failedPage) currentFilter() failed.Filter {
 }
 
 func newFailedPage(r *request) *failedPage {
-	return &failedPage{request: r, Filter: failed.Filter{Topic: r.Form.Get("topic"), Group: r.Form.Get("group"), ID: r.Form.Get("id")}}
+	f := failed.Filter{Waiting: path.Base(r.URL.Path) == "waiting", Topic: r.Form.Get("topic"), Group: r.Form.Get("group"), ID: r.Form.Get("id")}
+	return &failedPage{request: r, Filter: f}
 }
 
 func (c *Console) readReasons(ctx context.Context, p *failedPage) (err error) {
-	if p.table, err = c.o.Failed(ctx); err != nil {
+	p.table, err = c.o.Failed(ctx)
+	if p.Waiting && errors.Is(err, failed.ErrNoTable) { // the tab is shown for every database
+		return nil
+	}
+	if err != nil {
 		return err
 	}
 	counts, err := p.table.Reasons(ctx, p.Filter)
@@ -115,7 +161,9 @@ func (c *Console) readReasons(ctx context.Context, p *failedPage) (err error) {
 			g = &failedReason{Key: key, Title: c.sanitizeLine(n.Reason, maxReason), text: n.Reason}
 			byText[n.Reason], p.Reasons = g, append(p.Reasons, g)
 		}
-		g.Count, g.Groups = g.Count+int64(n.Count), g.Groups+1
+		g.Count += int64(n.Count)
+		g.Groups++
+		g.groups = append(g.groups, n)
 		if g.Key == p.request.Form.Get("reason") {
 			p.Current = g
 		}
@@ -140,7 +188,11 @@ func (c *Console) readFailedMessages(ctx context.Context, p *failedPage, f faile
 			return err
 		}
 		m := c.describeMessage(d.AsBrokerMessage(), int(d.Seq))
-		m.URL = p.request.link("failed-message", "row", fmt.Sprint(d.Seq))
+		if p.Waiting {
+			m.Progress = c.describeProgress(p.request, d)
+		} else {
+			m.URL = p.request.link("failed-message", "row", fmt.Sprint(d.Seq))
+		}
 		p.Messages = append(p.Messages, m)
 	}
 	return nil
@@ -154,7 +206,7 @@ func (c *Console) showFailed(r *request) error {
 		j.wait(ctx)
 		if !j.finished() {
 			p.Running = j
-			c.render(r, http.StatusOK, "failed", deadLettersTitle, p)
+			p.render(c, "failed")
 			return nil
 		}
 		p.jobResult = j.outcome
@@ -178,7 +230,7 @@ func (c *Console) showFailed(r *request) error {
 			return err
 		}
 	}
-	c.render(r, http.StatusOK, "failed", deadLettersTitle, p)
+	p.render(c, "failed")
 	return nil
 }
 

@@ -68,7 +68,7 @@ func TestDeadLettersInTheDatabaseAreRepaired(t *testing.T) {
 		question = page.chooseAll("retry").want(200, "28 in 1 group")
 		question.confirm("").want(200, "Scheduled a retry of 28 messages.", "There are no dead letters.")
 		question.confirm("").want(409)
-		r.get("/").want(200, "30 messages Waiting for a retry", "orders/shipping 3 0 0 orders/billing 0 1 29")
+		r.get("/").want(200, "30 messages Waiting for a retry", "orders/shipping 3 0 0 – orders/billing 0 1 29")
 		r.get(billingPage+"&job=elsewhere").want(200, "another replica")
 	})
 }
@@ -96,5 +96,63 @@ func TestSlowChangeInTheDatabaseShowsProgressAndStops(t *testing.T) {
 		result := r.request("POST", running.find(`action="([^"]+)"`)[0], "").want(303).header.Get("Location")
 		time.Sleep(time.Minute)
 		r.get(result).want(200, "stopped on request", "2 messages in 1 group")
+	})
+}
+
+// addWaiting stores the messages PREFIX0 and so on, with the key PREFIX. The first has failed.
+func addWaiting(t *testing.T, o console.Options, group, prefix string, n int) {
+	table, err := o.Failed(t.Context())
+	check(t, err)
+	check(t, table.Transact(t.Context(), func(tx *sql.Tx) (err error) {
+		result := failed.Result{Err: errors.New("no tax rate"), Attempts: 3, Delay: time.Hour}
+		for i := 0; i < n && err == nil; i++ {
+			_, err = table.Add(t.Context(), tx, failed.NewRow("orders/"+group, broker.Message{ID: fmt.Sprint(prefix, i), Key: prefix}), result)
+			result = failed.Result{}
+		}
+		return err
+	}))
+}
+
+func TestWaitingMessagesAreShownAndChanged(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		o, add := newFailed(t)
+		r := newRig(t, o)
+		r.get("/waiting").want(200, "There are no waiting messages.")
+		add("billing", "dead", "bad", 1)
+		addWaiting(t, o, "billing", "a", 30)
+		addWaiting(t, o, "billing", "b", 2)
+		time.Sleep(5 * time.Minute)
+
+		r.get("/").want(200, "5m 0s blocked orders/billing a key waits", "32 messages Waiting for a retry", "orders/billing 1 2 30 5m 0s")
+		blocked := r.get("/waiting").want(200, "(behind an earlier event of its key) 30 no tax rate 2", "a25 billing blocked", "Waits for a0", "!a26", "!dead0")
+		r.get(blocked.find(`href="([^"]+)">Next page`)[0]).want(200, "a26", "b1", "!a25")
+		blocked.choose("run", 0).confirm("").want(200, "attempt of 1 message. 1 message will run only after the earlier messages")
+		blocked.choose("retry", 0).want(400)
+
+		failing := r.get(blocked.find(`href="([^"]+)"><span class="clamp">no tax`)[0]).want(200, "a0 billing due in 55m 0s")
+		question := failing.choose("give-up", 0).want(200, "Give up 1 message in all groups?", "continue in order")
+		question.confirm("").want(200, "Gave up 1 message.")
+		question.confirm("").want(409)
+		r.get("/find?id=a0").want(200, "orders/billing dead no tax rate 3 failed attempts")
+		r.get("/find?id=a2").want(200, "orders/billing blocked Waits for a1")
+
+		time.Sleep(2 * time.Minute)
+		r.get("/").want(200, "2m 0s overdue orders/billing no running replica")
+		blocked.chooseAll("delete").want(200, "29 in 1 group", "can't be undone").confirm("").want(200, "Deleted 29 messages.")
+		r.get("/find?id=a2").want(200, "orders/billing deleted")
+		r.get("/find?id=other").want(200, "The event is unknown.", "no trace in 1 group")
+		r.get("/failed").chooseAll("retry").want(200, "later messages of its key may have been applied")
+	})
+}
+
+func TestReadOnlyConsoleOnlyShowsWaitingMessages(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		o, add := newFailed(t)
+		o.AllowChanges = false
+		add("billing", "<script>", "postgres://app:SECRET@db is down", 1)
+		addWaiting(t, o, "billing", "<script>", 3)
+		r := newRig(t, o)
+		r.get("/find?id=<script>0").want(200, "app:***@db", "!SECRET", "!<script>")
+		r.get("/waiting").want(200, "!<script>", "!checkbox").chooseAll("give-up&confirmed=yes").want(403)
 	})
 }

@@ -95,7 +95,7 @@ func (l *jobList) start(c *Console, name string, j, previous *job, do func(conte
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.latest[name] != previous || previous != nil && !previous.finished() {
-		return statusErrorf(http.StatusConflict, "Another scan or change of these dead letters is in progress. Nothing was started.")
+		return statusErrorf(http.StatusConflict, "Another scan or change of these messages is in progress. Nothing was started.")
 	}
 	if previous == nil && len(l.latest) == maxJobs && !l.forgetOldestJobLocked() {
 		return statusErrorf(http.StatusConflict, "%d scans or changes are in progress. Wait for one, or stop it.", maxJobs)

@@ -78,7 +78,7 @@ func (c *Console) findProblems(ctx context.Context, r *request, p *overviewPage)
 	c.awaitFailedCounts(ctx, p)
 	var retries int64
 	for _, g := range p.Failed {
-		retries += g.Retrying + g.Blocked
+		retries += g.Waiting()
 		if g.Dead > 0 {
 			dead = append(dead, problem{plural(g.Dead, "dead letter"), g.Topic + "/" + g.Group, "in the database", r.link("failed", "topic", g.Topic, "group", g.Group), g.Dead})
 		}
@@ -102,8 +102,9 @@ func (c *Console) findProblems(ctx context.Context, r *request, p *overviewPage)
 		}
 	}
 	p.add(late, "groups are behind", "#groups")
+	c.findWaitingProblems(r, p)
 	if retries > 0 {
-		p.Problems = append(p.Problems, problem{Label: plural(retries, "message"), Name: "Waiting for a retry", Detail: "in the database", URL: "#failed"})
+		p.Problems = append(p.Problems, problem{Label: plural(retries, "message"), Name: "Waiting for a retry", Detail: "in the database", URL: r.link("waiting")})
 	}
 	if unknownCounts > 0 {
 		p.Unchecked = append(p.Unchecked, "The number of messages is unknown for "+plural(unknownCounts, "dead-letter topic")+".")

@@ -24,6 +24,7 @@ var templates = sync.OnceValue(func() *template.Template {
 		"duration": formatDuration,
 		"size":     formatSize,
 		"time":     formatTime,
+		"due":      formatDue,
 		"approx":   func(t broker.Trust) bool { return t == broker.Approximate },
 		"part":     func(p page, data any) page { p.Data = data; return p },
 	}).ParseFS(files, "templates/*.html"))
@@ -64,6 +65,8 @@ func (c *Console) render(r *request, status int, name, title string, data any) {
 		shown       bool
 	}{
 		{"Overview", "", true},
+		{findTitle, "find", c.o.Failed != nil},
+		{waitingTitle, "waiting", c.o.Failed != nil},
 		{"Dead letters", "dead-letters", len(c.sources) > 0 || c.o.Failed != nil},
 		{"Outbox", "outbox", c.o.Outbox != nil},
 		{pausesTitle, "pauses", c.o.Live != nil},

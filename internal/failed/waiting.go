@@ -5,6 +5,7 @@ import (
 	"iter"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/onceline/onceline/dedup"
@@ -68,7 +69,7 @@ const (
 type Change struct {
 	Action Action
 	// HoldsKey reports whether the dead letters of a consumer block their keys. GiveUp needs it.
-	HoldsKey func(consumer string) bool
+	HoldsKey func(consumer string) (bool, error)
 	// Progress, if not nil, gets the number of messages that have been changed so far.
 	Progress func(changed int)
 	// Grace is how long a transaction may continue after the context has ended, so that its
@@ -196,7 +197,11 @@ func (t *Table) tryBatch(parent context.Context, markers []dedup.Marker, c Chang
 		}
 
 		result.Changed = len(idle)
-		if err := session.Run(ctx, t.changeStatements(idle, locked, c, &result.Tally)...); err != nil {
+		statements, err := t.changeStatements(idle, locked, c, &result.Tally)
+		if err != nil {
+			return err
+		}
+		if err := session.Run(ctx, statements...); err != nil {
 			return err
 		}
 		return t.scheduleOldest(ctx, session, keysOf(idle))
@@ -219,7 +224,7 @@ func (t *Table) readWaiting(ctx context.Context, markers []dedup.Marker) (rows [
 }
 
 // changeStatements returns the statements that change locked rows. It sets tally's Blocked and Held.
-func (t *Table) changeStatements(rows []*Row, heads map[dedup.Marker]head, c Change, tally *Tally) []sqlstore.Statement {
+func (t *Table) changeStatements(rows []*Row, heads map[dedup.Marker]head, c Change, tally *Tally) ([]sqlstore.Statement, error) {
 	b := t.build()
 	update := func(assignments string) []sqlstore.Statement {
 		return []sqlstore.Statement{b.statement("UPDATE " + t.by(markerIndex) + " SET " + assignments + " WHERE marker " + b.inMarkers(markersOf(rows)))}
@@ -233,9 +238,9 @@ func (t *Table) changeStatements(rows []*Row, heads map[dedup.Marker]head, c Cha
 			}
 		}
 		// An unchecked row must wait for its restore, or it could overtake silently.
-		return update("due = CASE WHEN due > {now} AND due < " + b.after(holdTime/2) + " THEN {now} ELSE due END")
+		return update("due = CASE WHEN due > {now} AND due < " + b.after(holdTime/2) + " THEN {now} ELSE due END"), nil
 	case Discard:
-		return update(b.finishedWith(deletedToken, c.lifetime))
+		return update(b.finishedWith(deletedToken, c.lifetime)), nil
 	}
 
 	// The new token fences an attempt whose lease has ended. MySQL assigns from left to right, so the
@@ -246,24 +251,32 @@ func (t *Table) changeStatements(rows []*Row, heads map[dedup.Marker]head, c Cha
 	var holds []newRow
 	var seqs []int64
 	for _, r := range rows {
-		if h := heads[r.marker]; h.keyHash != 0 && c.HoldsKey(r.consumer) {
+		h := heads[r.marker]
+		if h.keyHash == 0 {
+			continue
+		}
+		holdsKey, err := c.HoldsKey(r.consumer)
+		if err != nil {
+			return nil, err
+		}
+		if holdsKey {
 			holds = append(holds, newHold(r, true))
 			seqs = append(seqs, h.seq)
 		}
 	}
 	if len(holds) == 0 {
-		return statements
+		return statements, nil
 	}
 
 	tally.Held = len(holds)
-	return append(statements, t.deleteRows(holdMarkers(holds), "TRUE"), t.insertHoldsAt(holds, seqs))
+	return append(statements, t.deleteRows(holdMarkers(holds), "TRUE"), t.insertHoldsAt(holds, seqs)), nil
 }
 
 // insertHoldsAt returns the statement that inserts each hold at the place of its dead letter, which
 // has the given seq. At the end of its key's queue, a hold would let the later messages run first.
 func (t *Table) insertHoldsAt(holds []newRow, seqs []int64) sqlstore.Statement {
 	b := t.build()
-	insert := "INSERT INTO {table} (seq, " + insertText[len("INSERT INTO {table} ("):]
+	insert := strings.Replace(insertText, "(", "(seq, ", 1)
 	if t.dialect == sqlstore.Postgres {
 		insert += "OVERRIDING SYSTEM VALUE "
 	}
@@ -275,6 +288,6 @@ func (t *Table) insertHoldsAt(holds []newRow, seqs []int64) sqlstore.Statement {
 		}
 		values := holds[i].values()
 		b.args = append(append(b.args, seq), values...)
-		return "(?, ?, ?, ?, ?, {now} + ?, " + join(len(values)-5, ", ", func(int) string { return "?" }) + ")"
+		return "(?, ?, ?, ?, ?, {now} + ?" + strings.Repeat(", ?", len(values)-5) + ")"
 	}))
 }

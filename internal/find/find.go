@@ -91,7 +91,7 @@ func (f Finder) Find(ctx context.Context, q Query) ([]Status, error) {
 
 	for topic := range survey.topics {
 		if q.covers(topic) && q.Group == "" && !slices.ContainsFunc(all, func(s Status) bool { return s.Topic == topic }) {
-			all = append(all, Status{Topic: topic, ID: q.ID, State: Unknown, Paused: survey.isSendingPaused(topic)})
+			all = append(all, Status{Topic: topic, ID: q.ID, State: Unknown, Paused: survey.isPaused(topic, "")})
 		}
 	}
 	slices.SortStableFunc(all, func(a, b Status) int { return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Group, b.Group)) })
@@ -115,18 +115,19 @@ func Relevant(all []Status) []Status {
 }
 
 func (f Finder) findAtProducer(ctx context.Context, survey *Survey, q Query) ([]Status, error) {
+	sent := f.findKept(ctx, q) // a copy commits with its outbox row, so the outbox must be read afterwards
 	all, err := f.findInOutbox(ctx, q)
 	if err != nil {
 		return nil, fmt.Errorf("read the outbox: %w", err)
 	}
-	for _, s := range f.findSent(ctx, survey, q) {
+	for _, s := range sent {
 		if !slices.ContainsFunc(all, s.hasPlaceOf) {
 			all = append(all, s)
 		}
 	}
 
 	for i := range all {
-		all[i].Paused = survey.isSendingPaused(all[i].Topic)
+		all[i].Paused = survey.isPaused(all[i].Topic, "")
 	}
 	return all, nil
 }
@@ -145,7 +146,7 @@ func (f Finder) findInGroups(ctx context.Context, survey *Survey, q Query) (all 
 
 	for _, consumer := range consumers {
 		g, d := survey.groups[consumer], found[consumer]
-		s := Status{Topic: g.Topic, Group: g.Name, ID: q.ID, State: cmp.Or(d.State, Unknown), Paused: g.Paused,
+		s := Status{Topic: g.Topic, Group: g.Name, ID: q.ID, State: cmp.Or(d.State, Unknown), Paused: survey.isPaused(g.Topic, g.Name),
 			Running: d.Running, Error: d.Error, Attempts: d.Attempts, Due: d.Due, WaitsFor: d.WaitsFor}
 		s.Note = noteOf(s, g)
 		all = append(all, s)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/onceline/onceline/internal/failed"
+	"github.com/onceline/onceline/internal/roster"
 )
 
 // Group is what is known about a consumer group.
@@ -31,16 +32,24 @@ type Group struct {
 type Survey struct {
 	groups map[string]*Group // by consumer
 	topics map[string]bool
-	// isSendingPaused is never nil.
-	isSendingPaused func(topic string) bool
+	pauses roster.Pauses
+	// unreadable is the error of a record that exists, but can't be read.
+	unreadable error
+}
+
+// isPaused reports whether a group is paused or, if group is empty, the sending of the topic.
+func (s *Survey) isPaused(topic, group string) bool {
+	return s.pauses.Cover(roster.Target{Topic: topic, Group: group})
 }
 
 // Group returns what is known about a group, which may be nothing but its name.
 func (s *Survey) Group(topic, name string) Group {
-	if g := s.groups[failed.Consumer(topic, name)]; g != nil {
-		return *g
+	g := Group{Topic: topic, Name: name}
+	if known := s.groups[failed.Consumer(topic, name)]; known != nil {
+		g = *known
 	}
-	return Group{Topic: topic, Name: name}
+	g.Paused = s.isPaused(topic, name)
+	return g
 }
 
 // group returns a group, and adds it if it is new.
@@ -52,10 +61,16 @@ func (s *Survey) group(topic, name string) *Group {
 	return s.groups[consumer]
 }
 
-// HoldsKey reports whether the dead letters of a consumer are known to block their keys.
-func (s *Survey) HoldsKey(consumer string) bool {
-	g := s.groups[consumer]
-	return g != nil && g.HoldKey
+// HoldsKey reports whether the dead letters of a consumer are known to block their keys. It returns
+// an error if only a record that can't be read has the answer.
+func (s *Survey) HoldsKey(consumer string) (bool, error) {
+	if g := s.groups[consumer]; g != nil && g.Recorded {
+		return g.HoldKey, nil
+	}
+	if s.unreadable != nil {
+		return false, fmt.Errorf("check whether %s has the option HoldKey: %w", consumer, s.unreadable)
+	}
+	return false, nil
 }
 
 // Survey collects the groups that have stored events, that the database has recorded, or that the
@@ -69,7 +84,7 @@ func (f Finder) Survey(ctx context.Context) (*Survey, error) {
 }
 
 func (f Finder) surveyOf(ctx context.Context, stored []failed.FirstDue) *Survey {
-	s := &Survey{groups: map[string]*Group{}, topics: map[string]bool{}, isSendingPaused: func(string) bool { return false }}
+	s := &Survey{groups: map[string]*Group{}, topics: map[string]bool{}}
 	for _, first := range stored {
 		topic, name, _ := strings.Cut(first.Consumer, "/")
 		s.group(topic, name).first = first
@@ -86,6 +101,12 @@ func (f Finder) surveyOf(ctx context.Context, stored []failed.FirstDue) *Survey 
 		g.live = true
 	}
 
-	f.readRecord(ctx, s)
+	s.unreadable = f.readDeclared(ctx, s)
+	if s.unreadable != nil {
+		f.warn(fmt.Errorf("groups without stored events may be missing: %w", s.unreadable))
+	}
+	if err := f.readLive(ctx, s); err != nil {
+		f.warn(fmt.Errorf("pauses and running replicas are unknown: %w", err))
+	}
 	return s
 }
