@@ -62,6 +62,7 @@ func (s *Service) openConsole() *console.Console {
 		Live:         s.live,
 		Outbox:       s.db,
 		Failed:       func(context.Context) (*failed.Table, error) { return s.table, nil },
+		Finder:       s.finder,
 		Embedded:     true,
 		Token:        s.config.ConsoleToken,
 		AllowChanges: s.config.ConsoleChanges,

@@ -45,6 +45,15 @@ func checkConsole(ctx context.Context, c *checker, work, command string) error {
 	if err != nil {
 		return fmt.Errorf("onceline console: %w", err)
 	}
+	waiting := filepath.Join(work, "waiting.db")
+	if err := fillWaiting(ctx, waiting); err != nil {
+		return err
+	}
+	waitingURL, stopWaiting, err := startConsole(ctx, command, "--database", waiting, "--allow-changes")
+	defer stopWaiting()
+	if err != nil {
+		return fmt.Errorf("onceline console: %w", err)
+	}
 
 	t, closeTab := newConsoleTab(ctx, c)
 	defer closeTab()
@@ -56,6 +65,7 @@ func checkConsole(ctx context.Context, c *checker, work, command string) error {
 	t.repairStoredDeadLetters()
 	t.postFromAnotherOrigin(url)
 	t.consentToRabbitMQScan(readOnlyURL)
+	t.repairWaitingMessages(waitingURL)
 	t.publishAndInjectFault(upURL)
 	t.scanSlowBroker(upURL)
 	return t.err

@@ -468,6 +468,51 @@ tests:
               summary: "3 events of orders/billing wait for a retry"
               runbook: docs/operations/README.md#oncelineretrieswaiting
       - {eval_time: 60m, alertname: OncelineRetriesWaiting, exp_alerts: []}
+  # The blocked events of billing grow for 50 minutes. Mail is paused, and shipping has one burst.
+  - interval: 1m
+    input_series:
+      - {series: 'onceline_retry_messages{job="shop", instance="a", messaging_destination_name="orders", onceline_group="billing", onceline_state="retrying"}', values: '10x80'}
+      - {series: 'onceline_retry_messages{job="shop", instance="a", messaging_destination_name="orders", onceline_group="billing", onceline_state="blocked"}', values: '0+20x50 980-20x29'}
+      - {series: 'onceline_retry_messages{job="shop", instance="b", messaging_destination_name="orders", onceline_group="billing", onceline_state="blocked"}', values: '0+20x50 980-20x29'}
+      - {series: 'onceline_retry_messages{job="shop", instance="a", messaging_destination_name="orders", onceline_group="mail", onceline_state="blocked"}', values: '0+20x80'}
+      - {series: 'onceline_pause_age_seconds{job="shop", instance="a", messaging_destination_name="orders", onceline_group="mail", onceline_pause="group"}', values: '0+60x80'}
+      - {series: 'onceline_retry_messages{job="shop", instance="a", messaging_destination_name="orders", onceline_group="shipping", onceline_state="retrying"}', values: '0x19 5000x60'}
+    alert_rule_test:
+      - {eval_time: 25m, alertname: OncelineRetriesGrowing, exp_alerts: []}
+      - eval_time: 35m
+        alertname: OncelineRetriesGrowing
+        exp_alerts:
+          - exp_labels: {job: shop, messaging_destination_name: orders, onceline_group: billing, severity: page}
+            exp_annotations:
+              summary: "710 stored events wait in group billing of orders, and their number keeps growing"
+              runbook: docs/operations/README.md#oncelineretriesgrowing
+      - {eval_time: 70m, alertname: OncelineRetriesGrowing, exp_alerts: []}
+  # Both groups are stuck for 50 minutes, but mail is paused.
+  - interval: 1m
+    input_series:
+      - {series: 'onceline_retry_oldest_age_seconds{job="shop", instance="a", messaging_destination_name="orders", onceline_group="billing", onceline_state="blocked"}', values: '0+60x50 0x29'}
+      - {series: 'onceline_retry_oldest_age_seconds{job="shop", instance="a", messaging_destination_name="orders", onceline_group="billing", onceline_state="due"}', values: '0+60x50 0x29'}
+      - {series: 'onceline_retry_oldest_age_seconds{job="shop", instance="a", messaging_destination_name="orders", onceline_group="mail", onceline_state="blocked"}', values: '0+60x80'}
+      - {series: 'onceline_retry_oldest_age_seconds{job="shop", instance="a", messaging_destination_name="orders", onceline_group="mail", onceline_state="due"}', values: '0+60x80'}
+      - {series: 'onceline_pause_age_seconds{job="shop", instance="a", messaging_destination_name="orders", onceline_group="mail", onceline_pause="group"}', values: '0+60x80'}
+    alert_rule_test:
+      - {eval_time: 12m, alertname: OncelineRetriesOverdue, exp_alerts: []}
+      - eval_time: 20m
+        alertname: OncelineRetriesOverdue
+        exp_alerts:
+          - exp_labels: {job: shop, messaging_destination_name: orders, onceline_group: billing, severity: page}
+            exp_annotations:
+              summary: "an event in group billing of orders has been due for 20m 0s, and no replica has taken it"
+              runbook: docs/operations/README.md#oncelineretriesoverdue
+      - {eval_time: 30m, alertname: OncelineKeyBlocked, exp_alerts: []}
+      - eval_time: 40m
+        alertname: OncelineKeyBlocked
+        exp_alerts:
+          - exp_labels: {job: shop, messaging_destination_name: orders, onceline_group: billing, severity: page}
+            exp_annotations:
+              summary: "a key in group billing of orders has been blocked for 40m 0s"
+              runbook: docs/operations/README.md#oncelinekeyblocked
+      - {eval_time: 55m, alertname: OncelineKeyBlocked, exp_alerts: []}
   # One failed query does not delay the alert.
   - interval: 1m
     input_series:

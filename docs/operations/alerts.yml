@@ -22,6 +22,9 @@ groups:
         expr: histogram_quantile(0.99, sum by (job, messaging_destination_name, le) (rate(onceline_relay_retry_age_seconds_bucket[10m])))
       - record: onceline:publish_age_seconds:p99_10m
         expr: histogram_quantile(0.99, sum by (job, messaging_destination_name, le) (rate(onceline_publish_age_seconds_bucket[10m])))
+      # A service's events that are retrying or blocked. Each replica reports them all.
+      - record: onceline:retry_messages:sum
+        expr: sum by (job, messaging_destination_name, onceline_group) (max by (job, messaging_destination_name, onceline_group, onceline_state) (last_over_time(onceline_retry_messages[3m])))
 
   - name: onceline-effects
     rules:
@@ -223,6 +226,35 @@ groups:
         annotations:
           summary: "{{ $value }} events of {{ $labels.onceline_consumer }} wait for a retry"
           runbook: docs/operations/README.md#oncelineretrieswaiting
+      - alert: OncelineRetriesGrowing
+        # The age of the oldest due event can fall while the number grows, so this rule counts.
+        expr: |
+          onceline:retry_messages:sum > 100
+          and onceline:retry_messages:sum > onceline:retry_messages:sum offset 10m
+          unless on (job, messaging_destination_name, onceline_group) last_over_time(onceline_pause_age_seconds{onceline_pause="group"}[10m])
+        for: 20m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $value }} stored events wait in group {{ $labels.onceline_group }} of {{ $labels.messaging_destination_name }}, and their number keeps growing"
+          runbook: docs/operations/README.md#oncelineretriesgrowing
+      - alert: OncelineKeyBlocked
+        expr: |
+          max by (job, messaging_destination_name, onceline_group) (last_over_time(onceline_retry_oldest_age_seconds{onceline_state="blocked"}[3m])) > 1800
+          unless on (job, messaging_destination_name, onceline_group) last_over_time(onceline_pause_age_seconds{onceline_pause="group"}[10m])
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "a key in group {{ $labels.onceline_group }} of {{ $labels.messaging_destination_name }} has been blocked for {{ $value | humanizeDuration }}"
+          runbook: docs/operations/README.md#oncelinekeyblocked
+      - alert: OncelineRetriesOverdue
+        expr: |
+          max by (job, messaging_destination_name, onceline_group) (last_over_time(onceline_retry_oldest_age_seconds{onceline_state="due"}[3m])) > 600
+          unless on (job, messaging_destination_name, onceline_group) last_over_time(onceline_pause_age_seconds{onceline_pause="group"}[10m])
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "an event in group {{ $labels.onceline_group }} of {{ $labels.messaging_destination_name }} has been due for {{ $value | humanizeDuration }}, and no replica has taken it"
+          runbook: docs/operations/README.md#oncelineretriesoverdue
       - alert: OncelineBacklogOld
         expr: max by (job, messaging_destination_name, onceline_group) (last_over_time(onceline_backlog_oldest_age_seconds[3m])) > 900
         for: 5m

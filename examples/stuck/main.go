@@ -1,4 +1,4 @@
-// Stuck is the service that docs/guides/when-something-is-stuck.md breaks and repairs. It is
+// Stuck is the service that docs/guides/dead-letters-in-a-broker.md breaks and repairs. It is
 // assembled from packages broker and dedup, so its dead letters are in the broker. For a service
 // to copy, see examples/shop.
 package main

@@ -24,7 +24,7 @@ type guideStep struct {
 var consoleBlock = regexp.MustCompile("(?ms)^```console\n(.*?)^```")
 
 func readGuide(t *testing.T) (steps []guideStep) {
-	page, err := os.ReadFile("../../docs/guides/when-something-is-stuck.md")
+	page, err := os.ReadFile("../../docs/guides/dead-letters-in-a-broker.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,9 +43,9 @@ func readGuide(t *testing.T) (steps []guideStep) {
 	return steps
 }
 
-// TestGuideWhenSomethingIsStuck runs the guide's commands on each broker, and compares their
+// TestGuideDeadLettersInABroker runs the guide's commands on each broker, and compares their
 // output with the guide's.
-func TestGuideWhenSomethingIsStuck(t *testing.T) {
+func TestGuideDeadLettersInABroker(t *testing.T) {
 	t.Parallel()
 	steps, bin := readGuide(t), t.TempDir()
 	if out, err := exec.Command("go", "build", "-o", bin, "../../cmd/onceline").CombinedOutput(); err != nil {

@@ -43,7 +43,7 @@ func (f Finder) ReportUnhandled(ctx context.Context, report func(error)) {
 			}
 
 			reported[first.Consumer] = time.Now()
-			report(warning.About{Topic: topic, Group: name}.Wrap(fmt.Errorf("%s has stored events that have been due for %s, and no running replica handles the group; "+
+			report(warning.About{Topic: topic, Group: name}.Wrap(fmt.Errorf("%s has stored events that have been due for %s, and no running replica is known to handle the group; "+
 				"deploy its handler again, or remove the events with 'onceline dead-letters give-up' or 'delete --waiting'", first.Consumer, first.Overdue.Round(time.Second))))
 		}
 		previous = suspects

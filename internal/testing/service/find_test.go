@@ -152,3 +152,21 @@ func TestStoredEventsWithoutAHandlerAreReported(t *testing.T) {
 		equal(y.T, "reports", []int{len(reports)}, 1)
 	})
 }
+
+func TestFindInAnotherProcessUsesTheRecord(t *testing.T) {
+	onEachStore(t, func(y *system) {
+		s := y.open()
+		orders := onceline.NewTopic[string](s, "orders", onceline.Ordered(), onceline.Keep(time.Hour))
+		orders.Handle("billing", failUntil(new(atomic.Bool)), hourlyRetries, onceline.HoldKey())
+		orders.Handle("shipping", succeed)
+		y.publish(replica{s, orders, y.run(s)}, "a-0", "a-1")
+		y.awaitRows(4, "onceline_marker")
+		y.awaitRows(0, "onceline_outbox")
+		y.awaitIdleRows(2)
+
+		operator := y.open() // it declares nothing
+		y.await("the record", func() bool { return len(y.find(operator, "a-1")) == 3 })
+		y.change(operator.DeadLetters().GiveUp, onceline.DeadLetterFilter{ID: "a-0"}, 1)
+		equal(y.T, "statuses", y.find(operator, "a-1"), "orders sent", "orders/billing blocked behind a-0", "orders/shipping done")
+	})
+}

@@ -245,6 +245,19 @@ func TestOperatorsGiveUpEachEventOnceUnderTraffic(t *testing.T) {
 	})
 }
 
+func TestRunNowFreesAKeyWhoseDeadLetterAnEarlierReleaseHasDeleted(t *testing.T) {
+	inVirtualTime(t, func(y *system) {
+		r := y.start(failUntil(new(atomic.Bool)), onceline.HoldKey(), onceline.MaxAttempts(1))
+		y.publish(r, "a-0", "a-1")
+		y.awaitIdleRows(1)
+		r.stop()
+		y.exec("DELETE FROM " + deadRows)
+
+		y.change(r.DeadLetters().Retry, onceline.DeadLetterFilter{Waiting: true, All: true}, 1)
+		equal(y.T, "the next event", y.find(r.Service, "a-1"), "orders/billing retrying")
+	})
+}
+
 func TestRunNowFinishesAnEventThatAKilledReplicaHasApplied(t *testing.T) {
 	onEachStore(t, func(y *system) {
 		r := y.start(failUntil(new(atomic.Bool)), hourlyRetries)

@@ -91,7 +91,7 @@ func messageOf(o input.Object) (broker.Message, error) {
 	f := fieldReader{object: o}
 	f.rejectOtherFields("id", "id_base64", "copy", "key", "key_base64", "body", "body_base64", "headers", "time", "not_before",
 		"content_type", "content_encoding", "correlation_id", "reply_to", "subject", "topic", "route", "attempt", "attempt_trust", "lease", "position",
-		"reason", "source", "source_topic", "attempts", "failed_at")
+		"reason", "source", "source_topic", "attempts", "failed_at", "state", "running", "due", "waits_for")
 	m := broker.Message{ID: cmp.Or(f.base64("id_base64"), f.text("id")), Copy: f.text("copy"), Key: cmp.Or(f.base64("key_base64"), f.text("key"))}
 	if body := o.Get("body"); body.IsNested() && o.Get("body_base64").IsNull() {
 		var compact bytes.Buffer
