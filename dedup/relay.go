@@ -167,7 +167,7 @@ func (o RelayOptions) withDefaults(p broker.Publisher) RelayOptions {
 // The relays of one store from [Open] or from a package of a SQL store share one check for new
 // messages and a quarter of the connection pool. A Publish that is slow gives up its connection and
 // its shards, so it delays neither the application nor other topics. A type that wraps such a
-// store shares nothing. [Relays] sends all topics of a store.
+// store shares them only if it is an [OutboxWrapper]. [Relays] sends all topics of a store.
 //
 // Don't wrap the publisher in a [broker.Batcher]. If you wrap it in [broker.Retry], set
 // [broker.RetryPolicy].EventTime, because Message.Time is when the message was added to the
@@ -198,20 +198,12 @@ func NewRelay(store OutboxStore, topic string, to broker.Publisher, o RelayOptio
 }
 
 func newRelay(store OutboxStore, topic string, to broker.Publisher, o RelayOptions) *Relay {
-	r := &Relay{store: store, topic: topic, to: to, o: o.withDefaults(to), poll: o.Poll, wake: make(chan struct{}, 1), hub: relayhub.Of(unwrapDB(store))}
+	r := &Relay{store: store, topic: topic, to: to, o: o.withDefaults(to), poll: o.Poll, wake: make(chan struct{}, 1), hub: relayhub.Of(innermostStore(store))}
 	r.window.Store(int64(r.o.Window))
 	if r.hub != nil && o.Workers > 0 {
 		r.hub.Reserve(r.o.Workers)
 	}
 	return r
-}
-
-// unwrapDB returns the underlying store of a [DB], and any other store as it is.
-func unwrapDB(store OutboxStore) OutboxStore {
-	if db, ok := store.(*DB); ok {
-		return db.SQLStore
-	}
-	return store
 }
 
 // Topic returns the topic that the relay sends to.
@@ -236,6 +228,7 @@ func (r *Relay) Run(ctx context.Context) error {
 	if err := r.verifyWithRetry(ctx); err != nil || ctx.Err() != nil {
 		return err
 	}
+	r.warnIfUnshared()
 	x := newRelayRun(newRelayGroup(ctx), r)
 	if r.o.Listen != nil {
 		x.start(func() { r.o.Listen(x.ctx, r.Wake, r.failed) })
@@ -287,7 +280,7 @@ func (r *Relay) verify(ctx context.Context) error {
 			return withStoreTimeout(ctx, storeTimeout, func(ctx context.Context, _ func()) error { return r.store.VerifyOutbox(ctx) })
 		})
 	}
-	if r.hub == nil {
+	if relayhub.Of(unwrapDB(r.store)) == nil { // a wrapper may have checks of its own
 		return check()
 	}
 	return r.hub.Verify(ctx, check)

@@ -40,8 +40,8 @@ type Relays struct {
 }
 
 // NewRelays returns a relay for all topics of a store. It doesn't connect. The store must come from
-// [Open] or from a package of a SQL store, or implement [OutboxInspector]. NewRelays panics if
-// store or to is nil.
+// [Open] or from a package of a SQL store, or be an [OutboxWrapper] of such a store, or implement
+// [OutboxInspector]. NewRelays panics if store or to is nil.
 //
 // o has the options of each topic. Its Poll and StopTimeout apply to all topics, and its Listen is
 // ignored. configure, if not nil, is called once for each topic, and may change that topic's other
@@ -129,6 +129,7 @@ func (s *Relays) Run(ctx context.Context) error {
 	if err := all.verifyWithRetry(ctx); err != nil || ctx.Err() != nil {
 		return err
 	}
+	all.warnIfUnshared()
 	g := newRelayGroup(ctx)
 	var mu sync.Mutex
 	var stops []func()

@@ -41,7 +41,9 @@ func (c *core) shareRelays(owner any, poolSize func() int) {
 			return f(outboxSession{c, q})
 		})
 	}
-	if poolSize != nil {
+	if poolSize == nil {
+		relayhub.Attach(&c.relayLink, owner, nil)
+	} else {
 		relayhub.Attach(&c.relayLink, owner, c.outbox)
 	}
 }

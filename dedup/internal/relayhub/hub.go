@@ -57,7 +57,6 @@ type Hub struct {
 	Unanswered atomic.Int64
 
 	store         Store
-	owner         any
 	verifications verifications
 
 	mu          sync.Mutex
@@ -69,7 +68,7 @@ type Hub struct {
 	lastGranted Priority
 }
 
-// New returns a hub without an owner. It starts no goroutine before the first subscription.
+// New returns a hub. It starts no goroutine before the first subscription.
 func New(store Store) *Hub {
 	return &Hub{store: store, verifications: verifications{lock: make(chan struct{}, 1)}, subscribers: map[string]map[*Subscriber]struct{}{}}
 }
@@ -79,21 +78,34 @@ func (h *Hub) Store() Store { return h.store }
 
 // Link gives a store a hub without adding to the store's exported API. The store embeds it under
 // an unexported alias, and calls [Attach].
-type Link struct{ hub *Hub }
-
-func (l *Link) linkedHub() *Hub { return l.hub }
-
-// Attach creates the hub of owner, which embeds l.
-func Attach(l *Link, owner any, store Store) {
-	l.hub = New(store)
-	l.hub.owner = owner
+type Link struct {
+	owner any
+	hub   *Hub
 }
 
-// Of returns the hub of a store, or nil. A type that embeds a store has none, because it may
-// change the topics or the database that a relay's calls reach.
-func Of(store any) *Hub {
-	if l, ok := store.(interface{ linkedHub() *Hub }); ok && l.linkedHub() != nil && l.linkedHub().owner == store {
-		return l.linkedHub()
+type linked interface{ link() *Link }
+
+func (l *Link) link() *Link { return l }
+
+// Attach creates the hub of owner, which embeds l. If store is nil, owner gets no hub.
+func Attach(l *Link, owner any, store Store) {
+	l.owner = owner
+	if store != nil {
+		l.hub = New(store)
 	}
-	return nil
+}
+
+// IsOwner reports whether store was passed to [Attach]. A type that embeds such a store is no owner,
+// because it may change the topics or the database that a relay's calls reach.
+func IsOwner(store any) bool {
+	l, ok := store.(linked)
+	return ok && l.link().owner == store
+}
+
+// Of returns the hub of an owner, or nil.
+func Of(store any) *Hub {
+	if !IsOwner(store) {
+		return nil
+	}
+	return store.(linked).link().hub
 }

@@ -40,7 +40,7 @@ func (m *mover) run(ctx context.Context, together bool) error {
 				m.relay = dedup.NewTransactionalRelay(m.records, m.f.Topic, m.farConn, m.f.Transactor, o)
 				m.closeLater("the relay", m.relay.Close)
 			} else {
-				m.relay = dedup.NewRelay(m.box, m.f.Topic, m.far, o)
+				m.relay = dedup.NewRelay(m.box.DB, m.f.Topic, m.far, o)
 			}
 			wake = m.relay.Wake
 		}

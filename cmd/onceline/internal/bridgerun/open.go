@@ -179,7 +179,7 @@ func (f *Options) transactionalStore(ctx context.Context, s *resources) (dedup.R
 	if !dedup.Transactional(x.Scope()) {
 		return nil, nil
 	}
-	return s.box, nil
+	return s.box.DB, nil
 }
 
 // declaredBoundary returns the guarantees that the adapter declares for e. If e names an
