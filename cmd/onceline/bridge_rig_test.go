@@ -31,6 +31,7 @@ const asCommand = "ONCELINE_TEST_COMMAND"
 
 func runIfCommand() {
 	runIfConsumer()
+	runIfTrader()
 	if os.Getenv(asCommand) != "" {
 		_ = os.Unsetenv(asCommand)
 		main()
