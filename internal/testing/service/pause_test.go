@@ -146,7 +146,7 @@ func TestPausedGroupStartsNoHandlerAndKeepsEachKeysOrder(t *testing.T) {
 				before := starts.Load()
 				equal(y.T, "running handlers", []int64{running.Load()}, 0)
 				traffic.Wait()
-				time.Sleep(5 * time.Minute)
+				time.Sleep(100 * time.Second) // longer than a stall may last
 				equal(y.T, "starts", []int64{starts.Load()}, before)
 				equal(y.T, "retries, stored events and health", []int{y.count(waitingRows + " AND attempts > 0"), y.count(waitingRows), status(r.Service, "/health")}, keys, keys*20, 200)
 
@@ -194,7 +194,7 @@ func TestPauseWaitsForAHandlerThatHangsBeyondItsTimeout(t *testing.T) {
 		y.publish(r, "a")
 		y.await("the handler", func() bool { return starts.Load() == 1 })
 
-		err := tryPause(r.Service, billingPause, 3*time.Minute)
+		err := tryPause(r.Service, billingPause, 70*time.Second)
 		close(release)
 		y.wantError(err, context.DeadlineExceeded, "may still be running a handler")
 		y.pause(r.Service, billingPause)
@@ -239,7 +239,7 @@ func TestPauseOfSendingWaitsForAnUnansweredPublish(t *testing.T) {
 
 		y.pause(r.Service, ordersPause)
 		equal(y.T, "outbox rows when Pause returns", []int{y.count("onceline_outbox")}, 1)
-		time.Sleep(5 * time.Minute)
+		time.Sleep(100 * time.Second) // longer than a stall may last
 		equal(y.T, "publishes and health", []int{int(publishes.Load()), status(r.Service, "/health")}, 1, 200)
 		y.resume(r.Service, ordersPause)
 		y.awaitRows(2, "effects")
