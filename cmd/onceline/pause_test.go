@@ -99,7 +99,7 @@ func TestPauseAndResumeHaveTheirExitCodes(t *testing.T) {
 		p.expect(2, `the topic "order"`, name+" --sending --topic order")
 		p.expect(2, "must not be negative", name+" --sending --all --wait -1s")
 		p.expect(2, "--database is empty", name+" --sending --all --database=")
-		p.expect(2, "database 1 of 2", name+" --sending --all --database "+filepath.Join(t.TempDir(), "missing.db"))
+		p.expect(3, "database 1 of 2", name+" --sending --all --database "+filepath.Join(t.TempDir(), "missing.db"))
 	}
 	p.awaitCount(0, "onceline_pauses")
 
