@@ -139,7 +139,9 @@ func (s *liveSwap) verify() {
 	for _, r := range s.both() {
 		r.exec("UPDATE published SET traffic = 0")
 	}
-	awaitCondition(s.t, "the last events", func() bool { return s.billing.applied() >= s.shop.published() && s.shop.applied() >= s.billing.published() })
+	awaitCondition(s.t, "the last events", func() bool {
+		return s.billing.applied() >= s.shop.published() && s.shop.applied() >= s.billing.published()
+	})
 	s.reconcile()
 
 	for _, r := range s.both() {
