@@ -595,3 +595,56 @@ tests:
             exp_annotations:
               summary: "the backlog of group billing of orders can't be queried"
               runbook: docs/operations/README.md#oncelinebacklogunknown
+  # A pause silences the alerts of its own work, and only those. After an hour it has its own alert.
+  - interval: 1m
+    input_series:
+      - {series: 'onceline_pause_age_seconds{job="shop", instance="a", onceline_pause="topic", messaging_destination_name="orders"}', values: '0+60x90'}
+      - {series: 'onceline_pause_age_seconds{job="shop", instance="b", onceline_pause="topic", messaging_destination_name="orders"}', values: '0+60x90'}
+      - {series: 'onceline_pause_age_seconds{job="shop", instance="a", onceline_pause="group", messaging_destination_name="invoices", onceline_group="mail"}', values: '0+60x90'}
+      - {series: 'onceline_pause_age_seconds{job="billing", instance="c", onceline_pause="all"}', values: '0+60x90'}
+      - {series: 'onceline_outbox_lag_seconds{job="shop", instance="a", messaging_destination_name="orders"}', values: '0+60x90'}
+      - {series: 'onceline_outbox_lag_seconds{job="shop", instance="a", messaging_destination_name="invoices"}', values: '90x90'}
+      - {series: 'onceline_outbox_lag_seconds{job="billing", instance="c", messaging_destination_name="payments"}', values: '0+60x90'}
+      - {series: 'onceline_backlog_messages{job="shop", instance="a", messaging_destination_name="invoices", onceline_group="mail", onceline_state="waiting"}', values: '3x90'}
+      - {series: 'onceline_retry_messages{job="shop", instance="a", messaging_destination_name="invoices", onceline_group="mail", onceline_state="retrying"}', values: '0+100x90'}
+      - {series: 'onceline_dedup_decisions_total{job="shop", instance="a", onceline_consumer="invoices/mail", onceline_decision="retry"}', values: '0 5x89'}
+    alert_rule_test:
+      - {eval_time: 55m, alertname: OncelinePausedLong, exp_alerts: []}
+      - {eval_time: 55m, alertname: OncelineBacklogStuck, exp_alerts: []}
+      - {eval_time: 55m, alertname: OncelineRetriesWaiting, exp_alerts: []}
+      - eval_time: 55m
+        alertname: OncelineRelayLag
+        exp_alerts:
+          - exp_labels: {job: shop, messaging_destination_name: invoices, severity: page}
+            exp_annotations:
+              summary: "messages of invoices wait for 1m 30s to be sent"
+              runbook: docs/operations/README.md#oncelinerelaylag
+      - eval_time: 70m
+        alertname: OncelinePausedLong
+        exp_alerts:
+          - exp_labels: {job: shop, onceline_pause: topic, messaging_destination_name: orders, severity: ticket}
+            exp_annotations:
+              summary: "the sending of orders has been paused for 1h 10m 0s"
+              runbook: docs/operations/README.md#oncelinepausedlong
+          - exp_labels: {job: shop, onceline_pause: group, messaging_destination_name: invoices, onceline_group: mail, severity: ticket}
+            exp_annotations:
+              summary: "group mail of invoices has been paused for 1h 10m 0s"
+              runbook: docs/operations/README.md#oncelinepausedlong
+          - exp_labels: {job: billing, onceline_pause: all, severity: ticket}
+            exp_annotations:
+              summary: "the sending of all topics has been paused for 1h 10m 0s"
+              runbook: docs/operations/README.md#oncelinepausedlong
+  # The relay has ten minutes after the resume, and the alert then needs five.
+  - interval: 1m
+    input_series:
+      - {series: 'onceline_pause_age_seconds{job="shop", instance="a", onceline_pause="all"}', values: '0+60x20 stale'}
+      - {series: 'onceline_outbox_lag_seconds{job="shop", instance="a", messaging_destination_name="orders"}', values: '90x60'}
+    alert_rule_test:
+      - {eval_time: 33m, alertname: OncelineRelayLag, exp_alerts: []}
+      - eval_time: 37m
+        alertname: OncelineRelayLag
+        exp_alerts:
+          - exp_labels: {job: shop, messaging_destination_name: orders, severity: page}
+            exp_annotations:
+              summary: "messages of orders wait for 1m 30s to be sent"
+              runbook: docs/operations/README.md#oncelinerelaylag

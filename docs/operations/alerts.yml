@@ -156,7 +156,11 @@ groups:
   - name: onceline-outbox
     rules:
       - alert: OncelineRelayLag
-        expr: max by (job, messaging_destination_name) (onceline_outbox_lag_seconds) > 60
+        # After a pause of sending, the relay has ten minutes to catch up.
+        expr: |
+          max by (job, messaging_destination_name) (onceline_outbox_lag_seconds) > 60
+          unless on (job, messaging_destination_name) last_over_time(onceline_pause_age_seconds{onceline_pause="topic"}[10m])
+          unless on (job) last_over_time(onceline_pause_age_seconds{onceline_pause="all"}[10m])
         for: 5m
         labels: {severity: page}
         annotations:
@@ -221,6 +225,7 @@ groups:
             "onceline_consumer", "/", "messaging_destination_name", "onceline_group")
           and ignoring (messaging_destination_name, onceline_group)
           sum by (job, onceline_consumer) (increase(onceline_dedup_decisions_total{onceline_decision="retry"}[3h])) > 0
+          unless on (job, messaging_destination_name, onceline_group) last_over_time(onceline_pause_age_seconds{onceline_pause="group"}[10m])
         for: 30m
         labels: {severity: ticket}
         annotations:
@@ -255,6 +260,12 @@ groups:
         annotations:
           summary: "an event in group {{ $labels.onceline_group }} of {{ $labels.messaging_destination_name }} has been due for {{ $value | humanizeDuration }}, and no replica has taken it"
           runbook: docs/operations/README.md#oncelineretriesoverdue
+      - alert: OncelinePausedLong
+        expr: max by (job, onceline_pause, messaging_destination_name, onceline_group) (onceline_pause_age_seconds) > 3600
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ if $labels.onceline_group }}group {{ $labels.onceline_group }}{{ else }}the sending{{ end }} of {{ or $labels.messaging_destination_name \"all topics\" }} has been paused for {{ $value | humanizeDuration }}"
+          runbook: docs/operations/README.md#oncelinepausedlong
       - alert: OncelineBacklogOld
         expr: max by (job, messaging_destination_name, onceline_group) (last_over_time(onceline_backlog_oldest_age_seconds[3m])) > 900
         for: 5m
@@ -266,6 +277,7 @@ groups:
         expr: |
           max by (job, messaging_destination_name, onceline_group) (last_over_time(onceline_backlog_messages{onceline_state="waiting"}[3m])) > 0
           unless sum by (job, messaging_destination_name, onceline_group) (rate(onceline_message_age_seconds_count[10m])) > 0
+          unless on (job, messaging_destination_name, onceline_group) last_over_time(onceline_pause_age_seconds{onceline_pause="group"}[10m])
         for: 15m
         labels: {severity: page}
         annotations:

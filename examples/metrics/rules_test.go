@@ -117,7 +117,15 @@ func serviceMetrics(t *testing.T) []*dto.MetricFamily {
 			t.Error(err)
 		}
 	}()
-	return gatherWhenPresent(t, registry, "onceline_retry_messages")
+	if err := onceline.WaitIdle(t.Context(), s); err != nil {
+		t.Fatal(err)
+	}
+	for _, p := range []onceline.Pause{{Topic: topic, Group: "billing"}, {Sending: true, Topic: topic}, {Sending: true, All: true}} {
+		if err := s.Pause(t.Context(), p); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return gatherWhenPresent(t, registry, "onceline_retry_messages", "onceline_pause_age_seconds")
 }
 
 // gatherWhenPresent polls the registry until it has the named metrics, and returns all metrics.
