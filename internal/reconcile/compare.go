@@ -143,6 +143,7 @@ func (c *Comparison) explain(ctx context.Context, ids []string, unchecked map[st
 
 	absences := make([]absence, len(events))
 	for i, e := range events {
+		e.Unsent = e.Unsent || c.unsent.has(e.ID)
 		absences[i] = absence{Event: e, isUnchecked: unchecked[e.ID]}
 		if !unchecked[e.ID] {
 			absences[i].doubt = c.doubtAbout(e, anyStart)

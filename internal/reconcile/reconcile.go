@@ -40,12 +40,16 @@ type Comparison struct {
 	roster   *roster.Roster
 	group    roster.Group
 	clocks   clocks
+
+	// unsent has the IDs that a restore has left to the relay. They stay out of the comparison, so that
+	// they don't count as missing on their way through the broker.
+	unsent hashSet
 }
 
 // New prepares a comparison. If the producer's database doesn't keep the topic, or the consumer's
 // doesn't know the group, the error is [broker.ErrNotFound].
 func New(ctx context.Context, producer, consumer *dedup.DB, r Request) (*Comparison, error) {
-	c := &Comparison{consumer: failed.Consumer(r.Topic, r.Group), hasSince: r.Since > 0}
+	c := &Comparison{consumer: failed.Consumer(r.Topic, r.Group), hasSince: r.Since > 0, unsent: newHashSet()}
 	c.selection.Topic = r.Topic
 	if err := c.openProducer(ctx, producer); err != nil {
 		return nil, fmt.Errorf("the producer's database: %w", err)

@@ -30,7 +30,7 @@ type restore struct {
 	repeatCalls bool
 	// unsentKeys has the keys of the events that were in the outbox. A later event of such a key may
 	// have been sent since, and must not overtake them.
-	unsentKeys keySet
+	unsentKeys hashSet
 }
 
 // Restore copies the missing events into the consumer's table of failed messages. It also finishes
@@ -45,7 +45,7 @@ func (c *Comparison) Restore(ctx context.Context, consumer *dedup.DB, repeatCall
 		return Restored{}, err
 	}
 	writer.StartPipelining()
-	r := &restore{Comparison: c, writer: writer, repeatCalls: repeatCalls, unsentKeys: newKeySet()}
+	r := &restore{Comparison: c, writer: writer, repeatCalls: repeatCalls, unsentKeys: newHashSet()}
 
 	if c.hasSince && c.keepsOrder() {
 		if err := r.storeEarlier(ctx); err != nil {
@@ -67,7 +67,7 @@ func (c *Comparison) keepsOrder() bool { return c.group.Ordered && !c.group.NoKe
 // storeEarlier stores the missing events from before the period whose keys also have one in it. They
 // may still be in the broker, and would otherwise be overtaken.
 func (r *restore) storeEarlier(ctx context.Context) error {
-	keys := newKeySet()
+	keys := newHashSet()
 	counts, err := r.scan(ctx, r.selection, func(absences []absence) error {
 		for _, a := range absences {
 			if a.isMissing() && a.InOrder {
@@ -102,9 +102,14 @@ func (r *restore) store(ctx context.Context, absences []absence) error {
 	for _, a := range absences {
 		isOrdered := a.InOrder && r.keepsOrder()
 		switch {
-		case a.Unsent && isOrdered:
-			r.unsentKeys.add(a.Key)
-		case !a.isMissing(), a.isUnchecked, isOrdered && r.unsentKeys.has(a.Key):
+		case a.Unsent:
+			r.unsent.add(a.ID)
+			if isOrdered {
+				r.unsentKeys.add(a.Key)
+			}
+		case !a.isMissing(), a.isUnchecked:
+		case isOrdered && r.unsentKeys.has(a.Key):
+			r.unsent.add(a.ID)
 		case !r.repeatCalls && (r.Calls > 0 || r.group.External || r.earliest(a.Event).Before(r.group.CallsUntil)):
 			r.Calls++ // the later events must not overtake this one, so they are left alone too
 		default:
@@ -183,17 +188,17 @@ func (r *restore) checkKeys(ctx context.Context) error {
 	}
 }
 
-// keySet is a set of ordering keys. It stores only their hashes.
-type keySet struct {
+// hashSet is a set of IDs or keys. It stores only their hashes.
+type hashSet struct {
 	seed   maphash.Seed
 	hashes map[uint64]struct{}
 }
 
-func newKeySet() keySet { return keySet{seed: maphash.MakeSeed(), hashes: map[uint64]struct{}{}} }
+func newHashSet() hashSet { return hashSet{seed: maphash.MakeSeed(), hashes: map[uint64]struct{}{}} }
 
-func (s keySet) add(key string) { s.hashes[maphash.String(s.seed, key)] = struct{}{} }
+func (s hashSet) add(text string) { s.hashes[maphash.String(s.seed, text)] = struct{}{} }
 
-func (s keySet) has(key string) bool {
-	_, ok := s.hashes[maphash.String(s.seed, key)]
+func (s hashSet) has(text string) bool {
+	_, ok := s.hashes[maphash.String(s.seed, text)]
 	return ok
 }
