@@ -37,6 +37,7 @@ var allServiceRows = []serviceRow{
 
 	{name: "latency-200", title: "Median latency at 200 events/s", load: serviceLoad{scenario: paced, keys: 1000, rate: 200}, extra: true},
 	{name: "publish-10", title: "Publish, 10 events per commit", load: serviceLoad{scenario: publishOnly, keys: 1000, perCommit: 10}, extra: true},
+	{name: "path-keep", title: "From commit to effect, with `Keep`", load: pathLoad, own: keepingService, extra: true},
 	{name: "path-parts", title: "From commit to effect, with the parts of package `dedup`", load: pathLoad, own: assembledParts, extra: true},
 	{name: "path-replicas", title: "From commit to effect, 10 replicas", load: pathLoad, own: oncelineService(10, false), extra: true, alone: true},
 	{name: "path-grouped", title: "From commit to effect, with `GroupCommit`", load: pathLoad, own: oncelineService(1, true), extra: true},

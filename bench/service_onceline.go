@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"log"
+	"slices"
 	"time"
 
 	service "github.com/onceline/onceline"
@@ -15,8 +16,10 @@ import (
 // maxConnections limits the pools of all replicas together. PostgreSQL accepts 100 by default.
 const maxConnections = 80
 
+var keepingService = oncelineService(1, false, service.Keep(7*24*time.Hour))
+
 // oncelineService returns a contender whose replicas share the writers and the events.
-func oncelineService(replicas int, groupCommit bool) serviceContender {
+func oncelineService(replicas int, groupCommit bool, topicOptions ...service.TopicOption) serviceContender {
 	open := func(ctx context.Context, t *serviceTrial, r role) (*instance, error) {
 		var services []*service.Service
 		var publishers []func(context.Context, []order) error
@@ -37,7 +40,7 @@ func oncelineService(replicas int, groupCommit bool) serviceContender {
 				return nil, err
 			}
 			services = append(services, s)
-			publishers = append(publishers, t.declare(s, r, groupCommit))
+			publishers = append(publishers, t.declare(s, r, groupCommit, topicOptions))
 			if r >= relaying {
 				in.loops = append(in.loops, s.Run)
 			}
@@ -71,10 +74,9 @@ func (t *serviceTrial) serviceConfig(connections int) service.Config {
 }
 
 // declare adds the trial's topic to s, and returns the function that publishes to it.
-func (t *serviceTrial) declare(s *service.Service, r role, groupCommit bool) func(context.Context, []order) error {
-	var topicOptions []service.TopicOption
+func (t *serviceTrial) declare(s *service.Service, r role, groupCommit bool, topicOptions []service.TopicOption) func(context.Context, []order) error {
 	if t.ordered {
-		topicOptions = append(topicOptions, service.Ordered())
+		topicOptions = append(slices.Clip(topicOptions), service.Ordered())
 	}
 	// The trial's own topic already exists, and is not ordered.
 	topic := service.NewTopic[order](s, t.entity.Topic+"-orders", topicOptions...)

@@ -44,6 +44,13 @@ func Open(ctx context.Context, db *dedup.DB, create bool) (*Table, error) {
 // Verify returns [sqltable.ErrUnavailable] if the user lacks a permission that a service needs.
 func (t *Table) Verify(ctx context.Context) error { return t.store.Verify(ctx, "expires") }
 
+// StartPipelining saves round trips in all later transactions of the store, if the store can.
+func (t *Table) StartPipelining() {
+	if t.store.StartPipelining != nil {
+		t.store.StartPipelining()
+	}
+}
+
 //go:embed schema
 var schemas embed.FS
 

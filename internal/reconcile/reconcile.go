@@ -58,6 +58,9 @@ func New(ctx context.Context, producer, consumer *dedup.DB, r Request) (*Compari
 		return nil, fmt.Errorf("the consumer's database: %w", err)
 	}
 
+	c.producer.StartPipelining()
+	c.table.StartPipelining()
+
 	now, err := c.producer.Now(ctx)
 	if err != nil {
 		return nil, err
