@@ -71,7 +71,7 @@ func (c *Console) awaitFailedCounts(ctx context.Context, p *overviewPage) {
 		}
 	}
 	slices.SortStableFunc(p.Failed, func(a, b failedGroup) int {
-		return cmp.Or(cmp.Compare(b.Dead, a.Dead), cmp.Compare(b.Waiting(), a.Waiting()))
+		return cmp.Or(cmp.Compare(b.Dead, a.Dead), cmp.Compare(b.Overdue/lateAfter, a.Overdue/lateAfter), cmp.Compare(b.Waiting(), a.Waiting()))
 	})
 }
 

@@ -70,18 +70,19 @@ func (c *Console) waitingChange(p *failedPage) changeFunc {
 
 // findWaitingProblems adds the groups whose stored messages are late. Those of a paused group are not.
 func (c *Console) findWaitingProblems(r *request, p *overviewPage) {
-	var found []problem
+	var overdue, blocked []problem
 	for _, g := range p.Failed {
 		name, page := g.Topic+"/"+g.Group, r.link("waiting", "topic", g.Topic, "group", g.Group)
 		switch {
 		case g.Paused:
 		case g.Overdue >= lateAfter && g.Unhandled:
-			found = append(found, problem{formatDuration(g.Overdue) + " overdue", name, "no running replica has recorded a handler", page, int64(g.Overdue)})
+			overdue = append(overdue, problem{formatDuration(g.Overdue) + " overdue", name, "no running replica has recorded a handler", page, int64(g.Overdue)})
 		case g.Overdue >= lateAfter:
-			found = append(found, problem{formatDuration(g.Overdue) + " overdue", name, "the retries are stalled or slow", page, int64(g.Overdue)})
+			overdue = append(overdue, problem{formatDuration(g.Overdue) + " overdue", name, "the retries are stalled or slow", page, int64(g.Overdue)})
 		case g.BlockedFor >= lateAfter:
-			found = append(found, problem{formatDuration(g.BlockedFor) + " blocked", name, "a key waits for an earlier message", page, int64(g.BlockedFor)})
+			blocked = append(blocked, problem{formatDuration(g.BlockedFor) + " blocked", name, "a key waits for an earlier message", page, int64(g.BlockedFor)})
 		}
 	}
-	p.add(found, "groups have late messages in the database", "#failed")
+	p.add(overdue, "groups have overdue messages", "#failed")
+	p.add(blocked, "groups have a blocked key", "#failed")
 }
