@@ -191,6 +191,12 @@ func (c *KeyCheck) Finish(ctx context.Context, holdKey bool) (deadLetters int, e
 		for hash, q := range queues {
 			p.addKey(c, c.keys[hash], q, holdKey)
 		}
+		if holdKey {
+			if err := p.readHeldIDs(ctx, t, session); err != nil {
+				return err
+			}
+		}
+
 		deadLetters = len(p.overtaken) + len(p.orderLost)
 		if err := session.Run(ctx, p.statements(t)...); err != nil {
 			return err

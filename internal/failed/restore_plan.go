@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
+	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/internal/sqlstore"
 )
@@ -77,6 +78,8 @@ type checkPlan struct {
 	demoted []dedup.Marker
 	// appended has the rows that get a new seq, in this order.
 	appended []placedRow
+	// heldIDs has the IDs of the dead letters that get a hold.
+	heldIDs map[dedup.Marker]string
 }
 
 // placedRow is a row with its place in the order of its key.
@@ -113,7 +116,11 @@ func (p *checkPlan) addKey(c *KeyCheck, key *checkedKey, q *queue, holdKey bool)
 		highest = max(highest, rank)
 		placed = append(placed, placedRow{head: h, rank: rank})
 
-		if before := c.rows[h.marker]; h.isUnchecked() && before.isUnchecked() && p.decide(h.marker, key.ranks[h.marker], lastRun) && holdKey {
+		if before := c.rows[h.marker]; !h.isUnchecked() || !before.isUnchecked() {
+			continue
+		}
+		isDead := p.decide(h.marker, key.ranks[h.marker], lastRun)
+		if isDead && holdKey {
 			placed = append(placed, placedRow{head: h, rank: rank, isNewHold: true})
 		}
 	}
@@ -146,6 +153,22 @@ func (p *checkPlan) reorder(rows []placedRow) {
 	}
 }
 
+func (p *checkPlan) readHeldIDs(ctx context.Context, t *Table, session sqlstore.Session) error {
+	p.heldIDs = map[dedup.Marker]string{}
+	var marker dedup.Marker
+	var id []byte
+	var queries []sqlstore.Statement
+	for part := range slices.Chunk(slices.Concat(p.overtaken, p.orderLost), maxList) {
+		b := t.build()
+		query := "SELECT marker, id FROM " + t.by(markerIndex) + " WHERE marker " + b.inMarkers(part)
+		queries = append(queries, b.query(query, []any{markerColumn{&marker}, &id}, func() { p.heldIDs[marker] = string(id) }))
+	}
+	if len(queries) == 0 {
+		return nil
+	}
+	return session.Run(ctx, queries...)
+}
+
 // sqlReleased makes an unchecked row due for its first attempt.
 const sqlReleased = "due = {now}, reason = '', last_error = ''"
 
@@ -156,7 +179,7 @@ func (p *checkPlan) statements(t *Table) (statements []sqlstore.Statement) {
 			statements = append(statements, b.statement("UPDATE "+t.by(markerIndex)+" SET "+assignments(b)+" WHERE marker "+b.inMarkers(part)))
 		}
 	}
-	deadLetter := func(err error) func(*builder) string {
+	makeDead := func(err error) func(*builder) string {
 		reason, text := describe(err)
 		return func(b *builder) string {
 			return "state = " + sqlDead + ", due = {now}, token = " + b.number(rand.Int64()) + ", reason = " + b.argument(reason) + ", last_error = " + b.argument(text)
@@ -164,12 +187,13 @@ func (p *checkPlan) statements(t *Table) (statements []sqlstore.Statement) {
 	}
 	update(p.demoted, func(*builder) string { return "state = " + sqlBlocked })
 	update(p.released, func(*builder) string { return sqlReleased })
-	update(p.overtaken, deadLetter(errOvertaken))
-	update(p.orderLost, deadLetter(errOrderLost))
+	update(p.overtaken, makeDead(errOvertaken))
+	update(p.orderLost, makeDead(errOrderLost))
 
 	for _, r := range p.appended {
 		if r.isNewHold {
-			statements = append(statements, t.insert([]newRow{newHold(&Row{marker: r.marker, keyHash: r.keyHash}, true)}))
+			deadLetter := &Row{Message: broker.Message{ID: p.heldIDs[r.marker]}, marker: r.marker, keyHash: r.keyHash}
+			statements = append(statements, t.insert([]newRow{newHold(deadLetter, true)}))
 		} else {
 			statements = append(statements, t.moveToEnd(r.marker))
 		}

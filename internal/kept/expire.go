@@ -116,7 +116,7 @@ func (t *Table) change(ctx context.Context, topic string, events []Event, now in
 		list, args := t.in(seqs)
 		rows := "{table}"
 		if t.store.Dialect == sqlstore.MySQL { // it may otherwise scan the table, and wait for the application's new rows
-			rows = "JSON_TABLE(_utf8mb4'[" + strings.Trim(list, " IN()") + "]', _utf8mb4'$[*]' COLUMNS (n BIGINT PATH _utf8mb4'$')) s " +
+			rows = "JSON_TABLE(_utf8mb4'[" + joinNumbers(seqs) + "]', _utf8mb4'$[*]' COLUMNS (n BIGINT PATH _utf8mb4'$')) s " +
 				"STRAIGHT_JOIN {table} k FORCE INDEX (PRIMARY) ON seq = n"
 		}
 		text := strings.Replace(statement, "{rows}", rows, 1) + " WHERE seq" + list + " AND topic = ? AND (expires < ?) IS TRUE"

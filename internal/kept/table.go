@@ -90,15 +90,19 @@ const (
 
 // in returns the right side of a condition that a column is among numbers, and its arguments.
 func (t *Table) in(numbers []int64) (sql string, args []any) {
-	var list []byte
-	for _, n := range numbers {
-		list = append(strconv.AppendInt(list, n, 10), ',')
-	}
-	text := strings.TrimSuffix(string(list), ",")
+	text := joinNumbers(numbers)
 	if t.store.Dialect == sqlstore.Postgres { // the driver caches a statement for each text
 		return " = ANY (?::text::bigint[])", []any{"{" + text + "}"}
 	}
 	return " IN (" + text + ")", nil
+}
+
+func joinNumbers(numbers []int64) string {
+	var list []byte
+	for _, n := range numbers {
+		list = append(strconv.AppendInt(list, n, 10), ',')
+	}
+	return strings.TrimSuffix(string(list), ",")
 }
 
 // query runs a query outside any transaction of the caller, like [sqltable.Table.Query].

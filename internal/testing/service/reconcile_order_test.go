@@ -186,6 +186,7 @@ func TestRestoreHonoursHoldKey(t *testing.T) {
 		p.awaitRows(2, "effects")
 		p.awaitRows(2+4, waitingRows) // two holds, and two events behind each
 		time.Sleep(1500 * time.Millisecond)
+		equal(p.T, "rows with the ID of the new dead letter", []int{p.count("onceline_failed WHERE length(id) = 3 AND consumer = '' AND state = 0")}, 1)
 		equal(p.T, "effects while the keys are held", p.applied(""), "k-2", "held-1")
 
 		isFixed.Store(true)
@@ -287,4 +288,40 @@ func TestRestoringABacklogTwiceAtOnceCreatesNoDeadLetter(t *testing.T) {
 		}
 		equal(p.T, "the order", []bool{slices.Equal(order, ids)}, true)
 	})
+}
+
+func TestLaterEventsThatArriveDuringARestoreNeverOvertakeSilently(t *testing.T) {
+	const keys = 120
+	onEachPair(t, func(p *pair) {
+		r := p.bill(func(context.Context, *sql.Tx, event) error { time.Sleep(2 * time.Millisecond); return nil })
+		var first []string
+		for key := range keys {
+			first = append(first, fmt.Sprint("k", key, "-1"))
+		}
+		p.lose(first...)
+		comparison := p.compare(everything)
+
+		var restore sync.WaitGroup
+		for key := range keys {
+			if key == keys/4 {
+				restore.Go(func() {
+					if _, err := comparison.Restore(p.Context(), p.consumerDB, false); err != nil {
+						p.Error(err)
+					}
+				})
+			}
+			p.pass(fmt.Sprint("k", key, "-2"))
+		}
+		restore.Wait()
+		p.drain()
+
+		dead, effects := p.deadIDs(r, "later event"), p.applied("")
+		for _, id := range first {
+			earlier, later := slices.Index(effects, id), slices.Index(effects, strings.TrimSuffix(id, "1")+"2")
+			if earlier > later || (earlier < 0) != slices.Contains(dead, id) {
+				p.Errorf("%s is effect %d, and the next event of its key is effect %d; dead letters: %v", id, earlier, later, dead)
+			}
+		}
+		equal(p.T, "effects and dead letters", []int{len(effects) + len(dead)}, 2*keys)
+	}, "postgres", "mysql")
 }

@@ -257,3 +257,53 @@ func TestKeepRefusesBadDurations(t *testing.T) {
 		}
 	})
 }
+
+func TestReconcileDoesNotNeedTheDatabasesClocksToAgree(t *testing.T) {
+	y := newSystem(t, "mysql")
+	y.config.Store.Window = time.Hour
+	p := newPair(y, "mysql")
+	p.bill(succeed)
+
+	separator := "?"
+	if strings.Contains(p.shop.config.Database, "?") {
+		separator = "&"
+	}
+	p.shop.config.Database += separator + "timestamp=1000000000" // the producer's clock stands in 2001
+	s := p.shop.open()
+	p.producer = replica{Service: s, orders: onceline.NewTopic[string](s, "orders", onceline.Keep(time.Hour))}
+	p.producerDB = p.shop.openStore(0)
+	p.lose("a")
+
+	equal(t, "kept events from 2001", []int{p.shop.count("onceline_kept WHERE due = 1000000000000000")}, 1)
+	p.expect(everything, counts{Missing: 1})
+}
+
+func TestKeepCostsNoRoundTrip(t *testing.T) {
+	y := newSystem(t, "postgres")
+	wire := y.tap()
+	y.config.Store.MaxConns = 1
+	s := y.open()
+	orders := onceline.NewTopic[[]byte](s, "orders", onceline.Keep(time.Hour))
+	for range 4 {
+		check(t, s.InTx(t.Context(), func(tx *sql.Tx) error {
+			body := []byte("kept")
+			defer clear(body) // the commit sends the copy
+			return errors.Join(insertEffect(t.Context(), tx, event{}), orders.Publish(t.Context(), tx, onceline.Event[[]byte]{ID: "a", Value: body}))
+		}))
+	}
+	wire.wantRoundTrips(t, "onceline_kept (topic", 2)
+	equal(t, "copies", []int{y.count("onceline_kept WHERE body = 'kept'")}, 4)
+}
+
+func TestLargeEventsAreKeptAndRestored(t *testing.T) {
+	onEachPair(t, func(p *pair) {
+		p.bill(succeed).stop()
+		for _, id := range numbered("k-", 3) {
+			e := event{ID: id, Key: "k", Value: strings.Repeat("x", 600_000)}
+			check(p.T, p.producer.InTx(p.Context(), func(tx *sql.Tx) error { return p.producer.orders.Publish(p.Context(), tx, e) }))
+		}
+		p.lose()
+		p.restore(everything)
+		equal(p.T, "whole events", []int{p.count("onceline_failed WHERE length(body) = 600002 AND reason = ''")}, 3)
+	})
+}
