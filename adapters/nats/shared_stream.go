@@ -112,30 +112,28 @@ func (p *publisher) publishChecked(ctx context.Context, msgs []broker.Message, r
 }
 
 // findShadowed returns the indexes of the Duplicate receipts that may be about another topic. If a
-// lookup fails, it changes the receipt to Unknown.
+// lookup fails, it changes the unchecked ones to Unknown.
 func (p *publisher) findShadowed(ctx context.Context, stream string, receipts []broker.Receipt) (shadowed []int) {
-	ctx, cancel := context.WithTimeoutCause(ctx, lookupTimeout, errUnanswered)
-	defer cancel()
 	ctx, done := p.c.whileConnected(ctx)
 	defer done()
 
 	isDelivered := p.duplicateCheck(ctx, stream)
-	again := make([]bool, len(receipts))
-	_ = eachConcurrently(0, len(receipts), func(i int) error {
-		if receipts[i].Verdict != broker.Duplicate {
-			return nil
+	checked, delivered := make([]bool, len(receipts)), make([]bool, len(receipts))
+	err := eachConcurrently(0, len(receipts), func(i int) (err error) {
+		if receipts[i].Verdict == broker.Duplicate {
+			delivered[i], err = isDelivered(receipts[i].Position.Offset)
+			checked[i] = err == nil
 		}
-		delivered, err := isDelivered(receipts[i].Position.Offset)
-		if err != nil { // not wrapped, because its kind says nothing about the publish
-			receipts[i] = broker.Receipt{Err: broker.Errorf(broker.ErrUnknownOutcome, errors.New(err.Error()),
-				"publish to %s: stream %s knows the ID, but the lookup of its topic failed", p.topic, stream)}
-		}
-		again[i] = err == nil && !delivered
-		return nil
+		return err
 	})
 
-	for i := range again {
-		if again[i] {
+	for i := range receipts {
+		switch {
+		case receipts[i].Verdict != broker.Duplicate:
+		case !checked[i]: // err is not wrapped, because its kind says nothing about the publish
+			receipts[i] = broker.Receipt{Err: broker.Errorf(broker.ErrUnknownOutcome, nil,
+				"publish to %s: stream %s knows the ID, but the lookup of its topic failed: %v", p.topic, stream, err)}
+		case !delivered[i]:
 			shadowed = append(shadowed, i)
 		}
 	}
@@ -153,7 +151,9 @@ func (p *publisher) duplicateCheck(ctx context.Context, name string) func(sequen
 		return always(true, nil)
 	}
 
-	stream, err := p.c.stream(ctx, name)
+	lookup, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	stream, err := p.c.stream(lookup, name)
 	switch {
 	case err == nil && areSubjectsOf(p.topic, stream.CachedInfo().Config.Subjects), err != nil && p.exclusive:
 		return always(true, nil)
@@ -166,8 +166,12 @@ func (p *publisher) duplicateCheck(ctx context.Context, name string) func(sequen
 
 	g := &inspectedGroup{c: p.c, stream: stream, topic: p.topic}
 	consumers := sync.OnceValues(func() ([]*jetstream.ConsumerInfo, error) { return p.c.listConsumers(ctx, stream) })
-	holdsOnlyTopic := sync.OnceValue(func() bool { return g.holdsOnlyTopic(ctx) })
+	holdsOnlyTopic := g.holdsOnlyTopic(lookup)
 	return func(sequence uint64) (bool, error) {
+		if holdsOnlyTopic && sequence >= stream.CachedInfo().State.FirstSeq {
+			return true, nil
+		}
+
 		m, err := g.readMessage(ctx, messageQuery{Sequence: sequence})
 		unreadable := p.c.lookupDenied(err) || errors.Is(err, errNoTemporaryConsumer)
 		switch {
@@ -177,8 +181,6 @@ func (p *publisher) duplicateCheck(ctx context.Context, name string) func(sequen
 			return true, nil
 		case m != nil && !isTopicStream(stream.CachedInfo().Config, p.topic):
 			return false, nil
-		case unreadable && sequence >= stream.CachedInfo().State.FirstSeq && holdsOnlyTopic():
-			return true, nil
 		}
 
 		readers, listErr := consumers()
@@ -216,8 +218,12 @@ func (g *inspectedGroup) isReadAsOneTopic(consumers []*jetstream.ConsumerInfo) b
 }
 
 // holdsOnlyTopic reports whether all messages since the stream's first are stored and are of
-// g.topic. It needs no permission to read them.
+// g.topic. That saves reading each one, and needs no permission to do so.
 func (g *inspectedGroup) holdsOnlyTopic(ctx context.Context) bool {
+	if g.stream.CachedInfo().State.NumSubjects != 1 {
+		return false
+	}
+
 	query := map[string]string{"subjects_filter": g.topic}
 	info, err := callAPI[struct{ State jetstream.StreamState }](ctx, g.c, "STREAM.INFO."+g.streamName(), query)
 	s := &info.State
