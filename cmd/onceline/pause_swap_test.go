@@ -193,12 +193,12 @@ func TestServicesSwapInARingOfAllBrokersWithKills(t *testing.T) {
 
 func TestServicesSwapRealBrokersWithKills(t *testing.T) {
 	t.Parallel()
-	startNATS := func(ctx context.Context) (*servers.NATSCluster, error) { return servers.StartNATSCluster(ctx, 1) }
+	startNATS := func(ctx context.Context) (*servers.NATSCluster, error) { return servers.StartNATSCluster(ctx, 3) }
 	urls := []string{
-		servertest.Start(t, "nats", "a NATS server", startNATS).URL(),
+		servertest.Start(t, "nats", "a NATS cluster", startNATS).URL(),
 		servertest.Start(t, "kafka", "Kafka", func(ctx context.Context) (*servers.KafkaServer, error) { return servers.StartKafkaServer(ctx) }).URL(),
 		servertest.Start(t, "rabbitmq", "RabbitMQ", func(ctx context.Context) (*servers.RabbitMQServer, error) { return servers.StartRabbitMQServer(ctx) }).URL(),
-		servertest.Start(t, "nats", "a NATS server", startNATS).URL(), // a swap back needs empty topics
+		servertest.Start(t, "nats", "a NATS cluster", startNATS).URL(), // a swap back needs empty topics
 	}
 	s := newSwapWithKills(t)
 	s.waitsForSilence = true
