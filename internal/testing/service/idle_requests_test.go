@@ -40,6 +40,9 @@ func TestRequestsOfAnIdleService(t *testing.T) {
 		most         float64 // half of what v0.4.0 sends
 	}{{"sqs", ".", 14}, {"pubsub", ".", 6}, {"servicebus", "^http |peek-message", 5}} {
 		t.Run(cloud.name, func(t *testing.T) {
+			if cloud.name != "sqs" { // SQS is the closest to its limit
+				skipLongIdleTime(t)
+			}
 			onVirtualBroker(t, cloud.name, localstack.Options{}, func(y *system, e localstack.Emulator) {
 				topics := y.startGroups(groups)
 				time.Sleep(40 * time.Second)

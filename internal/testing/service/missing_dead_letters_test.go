@@ -29,6 +29,9 @@ func TestDeletedDeadLetterQueueIsReportedAndCreatedAgain(t *testing.T) {
 				continue // the adapter itself creates the queue again
 			}
 			t.Run(fmt.Sprint(mode, " NoEnsure=", noEnsure), func(t *testing.T) {
+				if mode == "sqs" || noEnsure && mode != "rabbitmq" {
+					skipLongIdleTime(t)
+				}
 				onVirtualBroker(t, mode, localstack.Options{}, func(y *system, _ localstack.Emulator) {
 					r := y.startGroups(1, onceline.Ordered())[0]
 					time.Sleep(5 * time.Second)

@@ -78,6 +78,7 @@ func TestOrderedGroupRunsWithTheLeastPermissions(t *testing.T) {
 
 // An outage of the identity provider looks like a denial. It spares the links that are open.
 func TestServiceRecoversFromLookupsThatWereDeniedForAWhile(t *testing.T) {
+	skipLongIdleTime(t)
 	defer otel.SetMeterProvider(noop.NewMeterProvider())
 	otel.SetMeterProvider(noop.NewMeterProvider()) // takes over the instruments of earlier tests
 	var namespace *servicebus.Server

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -50,6 +51,14 @@ func onVirtualBroker(t *testing.T, mode string, o localstack.Options, test func(
 		}
 		test(y, e)
 	})
+}
+
+// skipLongIdleTime skips a test outside the full CI. Each virtual minute of a running service takes
+// seconds under the race detector.
+func skipLongIdleTime(t *testing.T) {
+	if os.Getenv("ONCELINE_LOCAL") == "" {
+		t.Skip("slow, because a service idles for minutes: set ONCELINE_LOCAL=1")
+	}
 }
 
 func dialInMemory(ctx context.Context, network *memnet.Network, e localstack.Emulator, url string) (broker.Conn, error) {
