@@ -8,6 +8,7 @@ import (
 	"path"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/onceline/onceline/broker"
 )
@@ -28,6 +29,9 @@ func TestVersion1OfTheTableIsHonoured(t *testing.T) {
 		y.awaitRows(0, waitingRows)
 		equal(y.T, "effects", y.applied(""), "k-0", "k-1")
 		want := event{ID: "k-0", Key: "k", Value: "stored", Headers: broker.Headers{{Key: "a b", Value: "\xff"}, {Key: "c"}}, Attempt: 4}
+		want.Topic = "orders"
+		want.Group = "billing"
+		want.Time = time.Unix(1700000000, 0)
 		equal(y.T, "event", []string{fmt.Sprint(<-got)}, fmt.Sprint(want))
 	})
 }
