@@ -30,7 +30,7 @@ func newConsoleTab(ctx context.Context, c *checker) (*consoleTab, context.Cancel
 			switch e := event.(type) {
 			case *network.EventRequestWillBeSent:
 				to := e.Request.URL
-				c.want(strings.HasPrefix(to, "data:") || strings.HasPrefix(to, "http://127.0.0.1:") && !strings.Contains(to, "injected"), "the page requests %s", to)
+				c.want(strings.HasPrefix(to, "data:") || strings.HasPrefix(to, "http://127.0.0.1:") && !strings.Contains(to, "/injected"), "the page requests %s", to)
 			case *log.EventEntryAdded:
 				if e.Entry.Source != log.EntrySourceNetwork { // some steps expect a refusal
 					c.watch(e)

@@ -57,6 +57,8 @@ func (t *consoleTab) repairWaitingMessages(url string) {
 	t.inspect("waiting-overview")
 
 	t.click(`.bar a[href^="./waiting"]`)
+	t.see("4,950 messages in 50 groups")
+	t.click(".reasons a:last-of-type")
 	t.see("95,000 messages in 50 groups")
 	t.click(".messages summary")
 	t.see("Waits for order-1000:0")
@@ -86,7 +88,6 @@ func (t *consoleTab) repairWaitingMessages(url string) {
 	t.inspect("find-unknown")
 
 	t.click(`.bar a[href^="./waiting"]`)
-	t.click(".reasons a:nth-of-type(2)")
 	t.see("4,949 messages in 50 groups")
 	t.inspect("waiting-retries")
 	t.click(".all [value=run]")
@@ -96,7 +97,7 @@ func (t *consoleTab) repairWaitingMessages(url string) {
 	t.click(`.bar nav a`)
 	t.click(`#problems a[href$="region-7&topic=shop.orders"]`)
 	t.click(".all [value=delete]")
-	t.see("1,900 in 1 group")
+	t.see("99 in 1 group")
 	t.click("[name=confirmed]")
-	t.see("Deleted 1,900 messages.")
+	t.see("Deleted 99 messages.")
 }

@@ -169,6 +169,10 @@ func (c *Console) readReasons(ctx context.Context, p *failedPage) (err error) {
 		}
 	}
 	slices.SortStableFunc(p.Reasons, func(a, b *failedReason) int { return cmp.Compare(b.Count, a.Count) })
+	// The page opens with the first reason. Blocked messages are many, but need no repair of their own.
+	if i := slices.Index(p.Reasons, byText[failed.ReasonBlocked]); i >= 0 {
+		p.Reasons = append(slices.Delete(p.Reasons, i, i+1), byText[failed.ReasonBlocked])
+	}
 	p.Partial = len(counts) == failed.MaxReasons
 	return err
 }

@@ -124,12 +124,12 @@ func TestWaitingMessagesAreShownAndChanged(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 
 		r.get("/").want(200, "5m 0s blocked orders/billing a key waits", "32 messages Waiting for a retry", "orders/billing 1 2 30 5m 0s")
-		blocked := r.get("/waiting").want(200, "(behind an earlier event of its key) 30 no tax rate 2", "a25 billing blocked", "Waits for a0", "!a26", "!dead0")
+		failing := r.get("/waiting").want(200, "no tax rate 2 (behind an earlier event of its key) 30", "a0 billing due in 55m 0s")
+		blocked := r.get(failing.find(`href="([^"]+)"><span class="clamp">\(behind`)[0]).want(200, "a25 billing blocked", "Waits for a0", "!a26", "!dead0")
 		r.get(blocked.find(`href="([^"]+)">Next page`)[0]).want(200, "a26", "b1", "!a25")
 		blocked.choose("run", 0).confirm("").want(200, "attempt of 1 message. 1 message will run only after the earlier messages")
 		blocked.choose("retry", 0).want(400)
 
-		failing := r.get(blocked.find(`href="([^"]+)"><span class="clamp">no tax`)[0]).want(200, "a0 billing due in 55m 0s")
 		question := failing.choose("give-up", 0).want(200, "Give up 1 message in all groups?", "continue in order")
 		question.confirm("").want(200, "Gave up 1 message.")
 		question.confirm("").want(409)
@@ -153,6 +153,8 @@ func TestReadOnlyConsoleOnlyShowsWaitingMessages(t *testing.T) {
 		addWaiting(t, o, "billing", "<script>", 3)
 		r := newRig(t, o)
 		r.get("/find?id=<script>0").want(200, "app:***@db", "!SECRET", "!<script>")
+		addWaiting(t, o, "mail", "https://app:SECRET@shop ", 2)
+		r.get("/find?id=1").want(200, "Waits for https://app:***@shop 0", "!SECRET")
 		r.get("/waiting").want(200, "!<script>", "!checkbox").chooseAll("give-up&confirmed=yes").want(403)
 	})
 }

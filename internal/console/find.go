@@ -36,7 +36,8 @@ type findPage struct {
 // place is a status whose texts are safe to show.
 type place struct {
 	find.Status
-	URL string // the page on which the event can be changed, if there is one
+	URL         string // the page on which the event can be changed, if there is one
+	WaitsForURL string
 }
 
 // Style returns the class of the state's badge.
@@ -81,7 +82,7 @@ func (c *Console) findEvent(ctx context.Context, r *request, p *findPage) error 
 		}
 	}
 	for _, s := range find.Relevant(all) {
-		shown := place{Status: s, URL: c.pageOf(r, s)}
+		shown := place{Status: s, URL: c.pageOf(r, s), WaitsForURL: c.linkToID(r, "find", s.WaitsFor)}
 		shown.ID = c.sanitizeLine(s.ID, maxName)
 		shown.WaitsFor = c.sanitizeLine(s.WaitsFor, maxName)
 		shown.Error = c.sanitizeLine(s.Error, maxReason)
@@ -107,15 +108,23 @@ func (p place) rank() int {
 func (c *Console) pageOf(r *request, s find.Status) string {
 	switch s.State {
 	case failed.StateRetrying, failed.StateBlocked:
-		return r.link("waiting", "topic", s.Topic, "group", s.Group, "id", s.ID)
+		return c.linkToID(r, "waiting", s.ID, "topic", s.Topic, "group", s.Group)
 	case failed.StateDead:
-		return r.link("failed", "topic", s.Topic, "group", s.Group, "id", s.ID)
+		return c.linkToID(r, "failed", s.ID, "topic", s.Topic, "group", s.Group)
 	case find.Outbox:
 		if c.o.Outbox != nil {
 			return r.link("outbox", "topic", s.Topic)
 		}
 	}
 	return ""
+}
+
+// linkToID returns the URL of a page for a message's ID, or "" if the URL would reveal a password.
+func (c *Console) linkToID(r *request, page, id string, parameters ...string) string {
+	if c.Redact(id) != id {
+		return ""
+	}
+	return r.link(page, append(parameters, "id", id)...)
 }
 
 // formatDue returns the distance of a time from now.

@@ -19,7 +19,7 @@ type progress struct {
 }
 
 func (c *Console) describeProgress(r *request, d failed.DeadLetter) *progress {
-	p := &progress{Due: d.Due, WaitsFor: c.sanitizeLine(d.WaitsFor, maxName), WaitsForURL: r.link("find", "id", d.WaitsFor)}
+	p := &progress{Due: d.Due, WaitsFor: c.sanitizeLine(d.WaitsFor, maxName), WaitsForURL: c.linkToID(r, "find", d.WaitsFor)}
 	switch {
 	case d.Running:
 		p.Summary = "running"

@@ -13,10 +13,13 @@ import (
 	"github.com/onceline/onceline/internal/sqlstore"
 )
 
+// ReasonBlocked is the reason of a blocked message that has not failed.
+const ReasonBlocked = "(behind an earlier event of its key)"
+
 // shownReason is the SQL for a row's reason. That of a waiting row is never empty, because an empty
 // reason in a [Filter] selects every row.
 const shownReason = "CASE WHEN reason <> '' OR state = " + sqlDead + " THEN reason " +
-	"WHEN state = " + sqlBlocked + " THEN '(behind an earlier event of its key)' ELSE '(no attempt has failed)' END"
+	"WHEN state = " + sqlBlocked + " THEN '" + ReasonBlocked + "' ELSE '(no attempt has failed)' END"
 
 // givenUpReason is the error of a dead letter that has never failed.
 const givenUpReason = "an operator gave the event up before any attempt had failed"
