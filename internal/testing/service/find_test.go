@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"net/url"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -169,4 +170,30 @@ func TestFindInAnotherProcessUsesTheRecord(t *testing.T) {
 		y.change(operator.DeadLetters().GiveUp, onceline.DeadLetterFilter{ID: "a-0"}, 1)
 		equal(y.T, "statuses", y.find(operator, "a-1"), "orders sent", "orders/billing blocked behind a-0", "orders/shipping done")
 	})
+}
+
+func TestRoleWithoutTheRecordFindsEventsButCannotGuessHoldKey(t *testing.T) {
+	y := newSystem(t, "postgres")
+	r := y.start(failUntil(new(atomic.Bool)), hourlyRetries, onceline.HoldKey())
+	y.publish(r, "a-0", "a-1")
+	y.awaitIdleRows(2)
+	y.useRoleWithoutPauses("postgres")
+	u, err := url.Parse(y.config.Database)
+	check(t, err)
+	y.exec("REVOKE ALL ON onceline_declared, onceline_kept FROM " + u.User.Username())
+
+	operator := y.open()
+	y.awaitRows(0, "onceline_outbox")
+	equal(t, "statuses", y.find(operator, "a-1"), "orders/billing blocked behind a-0")
+	if !y.reported("groups without stored events may be missing") {
+		t.Error("the unreadable record is not reported")
+	}
+	n, err := operator.DeadLetters().GiveUp(t.Context(), onceline.DeadLetterFilter{ID: "a-0"})
+	if n != 0 || err == nil || !strings.Contains(err.Error(), "has the option HoldKey") {
+		t.Fatalf("gave up %d events, with the error %v", n, err)
+	}
+
+	onceline.NewTopic[string](operator, "orders", onceline.Ordered()).Handle("billing", succeed, onceline.HoldKey())
+	y.change(operator.DeadLetters().GiveUp, onceline.DeadLetterFilter{ID: "a-0"}, 1)
+	equal(t, "statuses", y.find(operator, "a-1"), "orders/billing blocked behind a-0")
 }
