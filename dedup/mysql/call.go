@@ -20,6 +20,6 @@ func (s *Store) newCalls() *calls {
 		Expire: func(ctx context.Context, consumer string, before time.Time) (int64, error) {
 			return s.deleteWhere(ctx, "onceline_call", fmt.Sprintf("consumer = x'%x' AND state IN (2, 4) AND changed < %d", consumer, before.UnixMicro()), "")
 		},
-		Transact: s.Transact,
+		Transact: sqltx.TransactorOf(s),
 	})
 }

@@ -43,9 +43,5 @@ func (s *Store) ReadOutboxRow(ctx context.Context, topic string, seq int64) (row
 
 // ReplaceParkedRow serves [dedup.DB.CorrectOutbox]. It reports whether the row was parked.
 func (s *Store) ReplaceParkedRow(ctx context.Context, topic string, row dedup.OutboxRow) (bool, error) {
-	replaced, err := sqltx.ReplaceParked(ctx, s, topic, row)
-	if replaced {
-		s.outbox.Restore(ctx, topic)
-	}
-	return replaced, err
+	return s.outbox.ReplaceParked(ctx, sqltx.TransactorOf(s), topic, row)
 }

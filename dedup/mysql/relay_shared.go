@@ -27,7 +27,7 @@ func (s *Store) shareRelays() {
 	if s.o.Now == nil {
 		s.outbox.Now = time.Now
 	}
-	s.outbox.Transact = func(ctx context.Context, f func(sqltx.Session) error) error {
+	s.outbox.Transact = func(ctx context.Context, f func(sqltx.OutboxSession) error) error {
 		return s.transactOwn(ctx, s.o.IdleTimeout, func(tx *sql.Tx) error { return f(outboxSession{s, tx}) })
 	}
 	relayhub.Attach(&s.relayLink, s, s.outbox)
@@ -54,7 +54,7 @@ func (x *sharedOutbox) RecentRows(ctx context.Context, after int64) (recent []re
 	return recent, err
 }
 
-// bind returns a statement of a [sqltx.Session] with its arguments as literals.
+// bind returns a statement of an [sqltx.OutboxSession] with its arguments as literals.
 func (s *Store) bind(query string, args ...any) string {
 	byDue := "FORCE INDEX (onceline_outbox_waiting)"
 	if s.dueIndex.Load() {
@@ -70,7 +70,7 @@ func (s *Store) bind(query string, args ...any) string {
 	})
 }
 
-// outboxSession implements [sqltx.Session].
+// outboxSession implements [sqltx.OutboxSession].
 type outboxSession struct {
 	s  *Store
 	tx *sql.Tx

@@ -16,6 +16,7 @@ import (
 
 // core is the implementation that the stores for pgx and for database/sql share.
 type core struct {
+	*calls
 	relayLink
 	outbox *sharedOutbox
 
@@ -45,6 +46,7 @@ func (c *core) configure(o Options, asText bool, warn func(error)) error {
 	c.o = o
 	c.asText = asText
 	c.warn = warn
+	c.calls = c.newCalls()
 	c.settings = strings.TrimPrefix(o.settings(), "; ")
 	c.begin = "begin isolation level read committed read write" + o.settings()
 	if o.Schema != "" {

@@ -57,15 +57,5 @@ func (c *core) ReadOutboxRow(ctx context.Context, topic string, seq int64) (row 
 
 // ReplaceParkedRow serves [dedup.DB.CorrectOutbox]. It reports whether the row was parked.
 func (c *core) ReplaceParkedRow(ctx context.Context, topic string, row dedup.OutboxRow) (bool, error) {
-	var n int64
-	err := c.in(ctx, func(q querier) (err error) {
-		n, err = q.exec(ctx, "UPDATE "+c.texts().outbox.table+` SET meta = $1, body = $2, state = 0, tried = NULL, due = NULL, reason = NULL
-			WHERE seq = $3 AND topic = $4 AND state = 2`, row.Meta, sqltx.Blob(row.Body), row.Seq, topic)
-		return err
-	})
-	replaced := err == nil && n > 0
-	if replaced {
-		c.outbox.Restore(ctx, topic)
-	}
-	return replaced, err
+	return c.outbox.ReplaceParked(ctx, c.transactShared, topic, row)
 }

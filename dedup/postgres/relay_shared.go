@@ -33,7 +33,7 @@ func (c *core) shareRelays(owner any, poolSize func() int) {
 	if c.o.Now == nil {
 		c.outbox.Now = time.Now
 	}
-	c.outbox.Transact = func(ctx context.Context, f func(sqltx.Session) error) error {
+	c.outbox.Transact = func(ctx context.Context, f func(sqltx.OutboxSession) error) error {
 		return c.inWithoutSettings(ctx, func(q querier) error {
 			if _, err := q.exec(ctx, "SELECT "+c.settingsSQL(millisSQL(c.o.IdleTimeout))); err != nil {
 				return err
@@ -72,7 +72,7 @@ const dueTopicsText = `WITH RECURSIVE t (topic) AS ((SELECT topic FROM {outbox} 
 		SELECT FROM {outbox} o WHERE o.topic = t.topic AND o.lane = g.lane AND o.state = 0 AND {o.due} <= {now} ORDER BY {o.due} LIMIT 1) o LIMIT 1)`
 
 func (x *sharedOutbox) DueTopics(ctx context.Context) (topics []string, err error) {
-	err = x.Transact(ctx, func(s sqltx.Session) error {
+	err = x.Transact(ctx, func(s sqltx.OutboxSession) error {
 		topics = nil
 		return s.Query(ctx, sqltx.CollectColumn(&topics), dueTopicsText)
 	})
@@ -91,7 +91,7 @@ func (x *sharedOutbox) RecentRows(ctx context.Context, after int64) (recent []re
 	return recent, err
 }
 
-// outboxSession implements [sqltx.Session].
+// outboxSession implements [sqltx.OutboxSession].
 type outboxSession struct {
 	c *core
 	q querier

@@ -22,6 +22,7 @@ import (
 // driver github.com/jackc/pgx/v5/stdlib.
 type SQL struct {
 	core
+	*sqlCheckpointer
 	db     *sql.DB
 	engine sqltx.Engine
 	// deferred is the set of transactions (*sql.Tx) whose timeouts are not set yet.
@@ -65,6 +66,7 @@ func newSQL(db *sql.DB, o Options, warn func(error)) (*SQL, error) {
 	s.core.queryRow = func(ctx context.Context, query string, args ...any) func(...any) error {
 		return db.QueryRowContext(ctx, query, args...).Scan
 	}
+	s.sqlCheckpointer = newCheckpointer(&s.core, func(tx *sql.Tx) querier { return sqlQuerier{tx} })
 	s.shareRelays(s, func() int { return db.Stats().MaxOpenConnections })
 	return s, nil
 }

@@ -26,6 +26,7 @@ type DB interface {
 // DB is.
 type Store struct {
 	core
+	*pgxCheckpointer
 	db DB
 }
 
@@ -47,6 +48,7 @@ func New(db DB, o Options) (*Store, error) {
 	s.core.queryRow = func(ctx context.Context, query string, args ...any) func(...any) error {
 		return db.QueryRow(ctx, query, args...).Scan
 	}
+	s.pgxCheckpointer = newCheckpointer(&s.core, func(tx pgx.Tx) querier { return pgxQuerier{tx} })
 	s.shareRelays(s, poolSizeOf(db))
 	return s, nil
 }

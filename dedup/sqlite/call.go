@@ -2,7 +2,6 @@ package sqlite
 
 import (
 	"context"
-	"database/sql"
 	"time"
 
 	"github.com/onceline/onceline/dedup/internal/sqltx"
@@ -17,17 +16,15 @@ func (s *Store) newCalls() *calls {
 		Text:     func(text string) any { return text },
 		Conflict: " ON CONFLICT DO NOTHING",
 		Expire:   s.expireCalls,
-		Transact: s.Transact,
+		Transact: sqltx.TransactorOf(s),
 	})
 }
 
 func (s *Store) expireCalls(ctx context.Context, consumer string, before time.Time) (total int64, err error) {
 	const query = "DELETE FROM onceline_call WHERE key IN (SELECT key FROM onceline_call WHERE consumer = ? AND state IN (2, 4) AND changed < ? LIMIT ?)"
 	for n := int64(chunk); n == chunk; total += n {
-		if err := s.Transact(ctx, func(tx *sql.Tx) (err error) {
-			n, err = affected(tx.ExecContext(ctx, query, consumer, before.UnixMicro(), chunk))
-			return err
-		}); err != nil {
+		n, err = sqltx.TransactorOf(s).Exec(ctx, query, consumer, before.UnixMicro(), int64(chunk))
+		if err != nil {
 			return total, err
 		}
 	}

@@ -41,7 +41,7 @@ func (s *Store) PrepareRelay(ctx context.Context, topic string, term int64, toke
 		return false, err
 	}
 	err = s.Transact(ctx, func(tx *sql.Tx) error {
-		n, err := affected(tx.ExecContext(ctx, "UPDATE onceline_outbox_relay SET token = ?, seqs = ? WHERE topic = ? AND term = ?", sqltx.Blob(token), string(list), topic, term))
+		n, err := sqltx.TxSession{Tx: tx}.Exec(ctx, "UPDATE onceline_outbox_relay SET token = ?, seqs = ? WHERE topic = ? AND term = ?", sqltx.Blob(token), string(list), topic, term)
 		ok = n == 1
 		return err
 	})

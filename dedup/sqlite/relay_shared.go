@@ -23,7 +23,7 @@ type sharedOutbox struct {
 func (s *Store) shareRelays() {
 	s.outbox = &sharedOutbox{s: s}
 	s.outbox.Now = s.o.Now
-	s.outbox.Transact = func(ctx context.Context, f func(sqltx.Session) error) error {
+	s.outbox.Transact = func(ctx context.Context, f func(sqltx.OutboxSession) error) error {
 		return s.Transact(ctx, func(tx *sql.Tx) error { return f(outboxSession{s, tx}) })
 	}
 	relayhub.Attach(&s.relayLink, s, s.outbox)
@@ -53,7 +53,7 @@ func (x *sharedOutbox) RecentRows(ctx context.Context, after int64) (recent []re
 	return recent, err
 }
 
-// outboxSession implements [sqltx.Session].
+// outboxSession implements [sqltx.OutboxSession].
 type outboxSession struct {
 	s  *Store
 	tx *sql.Tx

@@ -61,6 +61,7 @@ func (o Options) withDefaults() (Options, error) {
 // is safe for concurrent use.
 type Store struct {
 	*calls
+	*checkpointer
 	relayLink
 	db     *sql.DB
 	owned  bool
@@ -132,6 +133,7 @@ func (s *Store) start(ctx context.Context) error {
 	s.engine = sqltx.Engine{DB: s.db, CommitTimeout: s.o.BusyTimeout + 10*time.Second,
 		Refused: refused, Dead: func(error) bool { return false }}
 	s.calls = s.newCalls()
+	s.checkpointer = newCheckpointer()
 	s.shareRelays()
 	s.window = schema.NewWindow(migrations, s.o.Window, s.o.Now)
 	if err := s.Migrate(ctx); err != nil {

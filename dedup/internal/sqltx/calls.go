@@ -2,8 +2,6 @@ package sqltx
 
 import (
 	"context"
-	"database/sql"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -12,7 +10,7 @@ import (
 )
 
 // CallDialect holds the differences between the databases that keep external calls in the table
-// onceline_call and use question marks as placeholders.
+// onceline_call.
 type CallDialect struct {
 	// Package is the prefix of error messages.
 	Package string
@@ -30,9 +28,8 @@ type CallDialect struct {
 	Exists   func(error) bool
 	// Expire deletes the consumer's finished calls that last changed before the given time, in
 	// many short transactions. It returns how many it deleted.
-	Expire func(ctx context.Context, consumer string, before time.Time) (int64, error)
-	// Transact is the store's Transact method.
-	Transact func(ctx context.Context, f func(tx *sql.Tx) error) error
+	Expire   func(ctx context.Context, consumer string, before time.Time) (int64, error)
+	Transact Transactor
 }
 
 // Calls implements [dedup.CallDriver], except for Fault.
@@ -47,31 +44,41 @@ func NewCalls(d CallDialect) *Calls {
 	in := strings.NewReplacer("{columns}", columns, "{key}", d.Key, "{first}", d.First)
 	return &Calls{
 		d:      d,
-		load:   in.Replace("SELECT {columns} FROM onceline_call WHERE {key} = ?"),
-		insert: in.Replace("INSERT INTO onceline_call ({key}, {columns}) VALUES (?, ?, ?, ?, 1, ?, ?, ?, ?, ?, ?, ?, ?)" + d.Conflict),
-		update: in.Replace(`UPDATE onceline_call SET state = ?, version = version + 1, token = ?, attempts = ?, {first} = ?, changed = ?, due = ?,
+		load:   in.Replace("SELECT {columns} FROM {schema}onceline_call WHERE {key} = ?"),
+		insert: in.Replace("INSERT INTO {schema}onceline_call ({key}, {columns}) VALUES (?, ?, ?, ?, 1, ?, ?, ?, ?, ?, ?, ?, ?)" + d.Conflict),
+		update: in.Replace(`UPDATE {schema}onceline_call SET state = ?, version = version + 1, token = ?, attempts = ?, {first} = ?, changed = ?, due = ?,
 			request = ?, result = ?, note = ? WHERE {key} = ? AND version = ?`),
-		open: in.Replace(`SELECT {columns} FROM onceline_call WHERE consumer = ? AND {key} > ? AND state IN (1, 3) AND (state = 3 OR due <= ?)
+		open: in.Replace(`SELECT {columns} FROM {schema}onceline_call WHERE consumer = ? AND {key} > ? AND state IN (1, 3) AND (state = 3 OR due <= ?)
 			ORDER BY {key} LIMIT ?`),
 	}
 }
 
-// scanCall reads a call record from a row with the columns that NewCalls lists.
-func scanCall(scan func(...any) error) (c dedup.Call, err error) {
-	var id, token []byte
-	var first, changed, due int64
-	err = scan(&c.Consumer, &id, &c.State, &c.Version, &token, &c.Attempts, &first, &changed, &due, &c.Request, &c.Result, &c.Note)
-	copy(c.Token[:], token)
-	c.ID, c.First, c.Changed, c.Due = string(id), time.UnixMicro(first), time.UnixMicro(changed), time.UnixMicro(due)
-	return c, err
+// collectCalls returns a function that appends a row to calls. NewCalls lists the columns.
+func collectCalls(calls *[]dedup.Call) func(Scanner) error {
+	return func(scan Scanner) error {
+		var c dedup.Call
+		var id, token []byte
+		var state, first, changed, due int64
+		err := scan(&c.Consumer, &id, &state, &c.Version, &token, &c.Attempts, &first, &changed, &due, &c.Request, &c.Result, &c.Note)
+
+		copy(c.Token[:], token)
+		c.ID = string(id)
+		c.State = dedup.CallState(state)
+		c.First = time.UnixMicro(first)
+		c.Changed = time.UnixMicro(changed)
+		c.Due = time.UnixMicro(due)
+		*calls = append(*calls, c)
+		return err
+	}
 }
 
-func (s *Calls) loadIn(ctx context.Context, tx *sql.Tx, m dedup.Marker) (dedup.Call, error) {
-	c, err := scanCall(tx.QueryRowContext(ctx, s.load, m.Bytes[:]).Scan)
-	if errors.Is(err, sql.ErrNoRows) {
-		return dedup.Call{}, nil
+// loadIn returns the record of m, or the zero value if there is none.
+func (s *Calls) loadIn(ctx context.Context, tx Session, m dedup.Marker) (dedup.Call, error) {
+	var found []dedup.Call
+	if err := tx.Query(ctx, collectCalls(&found), s.load, m); err != nil || len(found) == 0 {
+		return dedup.Call{}, err
 	}
-	return c, err
+	return found[0], nil
 }
 
 // AddCall implements [dedup.CallDriver].
@@ -83,8 +90,8 @@ func (s *Calls) AddCall(ctx context.Context, c dedup.Call) (stored dedup.Call, e
 	if err != nil {
 		return c, err
 	}
-	err = s.d.Transact(ctx, func(tx *sql.Tx) error {
-		_, err := tx.ExecContext(ctx, s.insert, m.Bytes[:], s.d.Text(c.Consumer), []byte(c.ID), c.State, c.Token[:], c.Attempts,
+	err = s.d.Transact(ctx, func(tx Session) error {
+		_, err := tx.Exec(ctx, s.insert, m, s.d.Text(c.Consumer), []byte(c.ID), int64(c.State), c.Token[:], int64(c.Attempts),
 			c.First.UnixMicro(), c.Changed.UnixMicro(), c.Due.UnixMicro(), c.Request, c.Result, s.d.Text(c.Note))
 		if err == nil || s.d.Exists != nil && s.d.Exists(err) {
 			stored, err = s.loadIn(ctx, tx, m)
@@ -100,7 +107,7 @@ func (s *Calls) LoadCall(ctx context.Context, consumer, id string) (c dedup.Call
 	if err != nil {
 		return c, err
 	}
-	err = s.d.Transact(ctx, func(tx *sql.Tx) (err error) { c, err = s.loadIn(ctx, tx, m); return err })
+	err = s.d.Transact(ctx, func(tx Session) (err error) { c, err = s.loadIn(ctx, tx, m); return err })
 	return c, s.wrap(err)
 }
 
@@ -110,28 +117,16 @@ func (s *Calls) ChangeCall(ctx context.Context, c dedup.Call) (changed bool, err
 	if err != nil {
 		return false, err
 	}
-	n, err := s.exec(ctx, s.update, c.State, c.Token[:], c.Attempts, c.First.UnixMicro(), c.Changed.UnixMicro(), c.Due.UnixMicro(),
-		c.Request, c.Result, s.d.Text(c.Note), m.Bytes[:], c.Version)
-	return n == 1, err
+	n, err := s.d.Transact.Exec(ctx, s.update, int64(c.State), c.Token[:], int64(c.Attempts), c.First.UnixMicro(), c.Changed.UnixMicro(), c.Due.UnixMicro(),
+		c.Request, c.Result, s.d.Text(c.Note), m, c.Version)
+	return n == 1, s.wrap(err)
 }
 
 // OpenCalls implements [dedup.CallDriver].
 func (s *Calls) OpenCalls(ctx context.Context, consumer string, due time.Time, after dedup.Marker, limit int) (calls []dedup.Call, err error) {
-	err = s.d.Transact(ctx, func(tx *sql.Tx) error {
+	err = s.d.Transact(ctx, func(tx Session) error {
 		calls = nil
-		rows, err := tx.QueryContext(ctx, s.open, s.d.Text(consumer), after.Bytes[:], due.UnixMicro(), limit)
-		if err != nil {
-			return err
-		}
-		defer rows.Close()
-		for rows.Next() {
-			c, err := scanCall(rows.Scan)
-			if err != nil {
-				return err
-			}
-			calls = append(calls, c)
-		}
-		return rows.Err()
+		return tx.Query(ctx, collectCalls(&calls), s.open, s.d.Text(consumer), after, due.UnixMicro(), int64(limit))
 	})
 	return calls, s.wrap(err)
 }
@@ -139,17 +134,6 @@ func (s *Calls) OpenCalls(ctx context.Context, consumer string, due time.Time, a
 // ExpireCalls implements [dedup.CallDriver], in many short transactions.
 func (s *Calls) ExpireCalls(ctx context.Context, consumer string, before time.Time) (int64, error) {
 	n, err := s.d.Expire(ctx, consumer, before)
-	return n, s.wrap(err)
-}
-
-func (s *Calls) exec(ctx context.Context, query string, args ...any) (n int64, err error) {
-	err = s.d.Transact(ctx, func(tx *sql.Tx) error {
-		result, err := tx.ExecContext(ctx, query, args...)
-		if err == nil {
-			n, err = result.RowsAffected()
-		}
-		return err
-	})
 	return n, s.wrap(err)
 }
 

@@ -2,7 +2,6 @@ package sqltx
 
 import (
 	"context"
-	"database/sql"
 	"fmt"
 	"strings"
 	"time"
@@ -85,17 +84,14 @@ func CollectRow(r *dedup.OutboxRow) func(scan Scanner) error {
 	}
 }
 
-// ReplaceParked replaces a parked row's content and releases the row, in a database whose
-// placeholder is "?". It reports whether the row was parked.
-func ReplaceParked(ctx context.Context, store dedup.OutboxDriver[*sql.Tx], topic string, r dedup.OutboxRow) (bool, error) {
-	var n int64
-	err := store.Transact(ctx, func(tx *sql.Tx) error {
-		result, err := tx.ExecContext(ctx, `UPDATE onceline_outbox SET meta = ?, body = ?, state = 0, tried = NULL, due = NULL, reason = NULL
-			WHERE seq = ? AND topic = ? AND state = 2`, r.Meta, Blob(r.Body), r.Seq, topic)
-		if err == nil {
-			n, err = result.RowsAffected()
-		}
-		return err
-	})
-	return err == nil && n > 0, err
+// ReplaceParked replaces a parked row's content and releases the row. It reports whether the row
+// was parked.
+func (x *Outbox) ReplaceParked(ctx context.Context, transact Transactor, topic string, r dedup.OutboxRow) (bool, error) {
+	n, err := transact.Exec(ctx, `UPDATE {schema}onceline_outbox SET meta = ?, body = ?, state = 0, tried = NULL, due = NULL, reason = NULL
+		WHERE seq = ? AND topic = ? AND state = 2`, r.Meta, Blob(r.Body), r.Seq, topic)
+	if err != nil || n == 0 {
+		return false, err
+	}
+	x.Restore(ctx, topic)
+	return true, nil
 }

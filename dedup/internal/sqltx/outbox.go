@@ -15,14 +15,14 @@ import (
 // and need no lock on a lane. A store sets the exported fields.
 type Outbox struct {
 	// Transact runs f in a transaction.
-	Transact func(ctx context.Context, f func(Session) error) error
+	Transact func(ctx context.Context, f func(OutboxSession) error) error
 	// Now returns the time by which the store schedules its own work.
 	Now func() time.Time
 
 	topics sync.Map // topic to *asideState
 }
 
-// Session runs the statements of an [Outbox] in one transaction.
+// OutboxSession runs the statements of an [Outbox] in one transaction.
 //
 // In a statement, ? stands for the next argument, which is a string, an int64 or an [In]. The store
 // also replaces these placeholders:
@@ -36,7 +36,7 @@ type Outbox struct {
 //	{o.undated} the condition that row o has no due time, or {no due}
 //	{aside}     the due time of a row that is set aside
 //	{no due}    the due time of a row that is no longer set aside
-type Session interface {
+type OutboxSession interface {
 	Query(ctx context.Context, row func(Scanner) error, query string, args ...any) error
 	// Change applies set to the rows with the given seqs that meet a condition. If set is empty, it
 	// deletes them. It waits for no other row.
@@ -99,7 +99,7 @@ func CollectRecent(list *[]relayhub.Recent) func(Scanner) error {
 
 // HighestSeq implements [relayhub.Store].
 func (x *Outbox) HighestSeq(ctx context.Context) (seq int64, err error) {
-	err = x.Transact(ctx, func(s Session) error {
+	err = x.Transact(ctx, func(s OutboxSession) error {
 		return s.Query(ctx, func(scan Scanner) error { return scan(&seq) }, "SELECT coalesce(max(seq), 0) FROM {outbox}")
 	})
 	return seq, err
@@ -121,7 +121,7 @@ func (x *Outbox) SettleLate(ctx context.Context, topic string, pass bool, result
 			heads = append(heads, r.Hash)
 		}
 	}
-	err := x.Transact(ctx, func(s Session) error {
+	err := x.Transact(ctx, func(s OutboxSession) error {
 		for kind, seqs := range failed {
 			set, args := "state = ?, reason = ?, due = NULL", []any{int64(kind.State), kind.Reason}
 			if kind.State == 0 {

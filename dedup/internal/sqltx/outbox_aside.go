@@ -82,7 +82,7 @@ func (x *Outbox) setAside(ctx context.Context, state *asideState, turn dedup.Out
 	rounds := 0
 	for more := true; more && rounds < asideRounds; {
 		var seqs []int64
-		err := x.Transact(ctx, func(s Session) error {
+		err := x.Transact(ctx, func(s OutboxSession) error {
 			seqs = nil
 			const rows = "SELECT * FROM (SELECT o.seq, o.hash, o.attempts FROM {outbox} o {by due} WHERE o.topic = ? AND o.state = 0 AND o.lane = ? AND "
 			err := s.Query(ctx, CollectColumn(&seqs), "SELECT m.seq FROM ("+rows+"{o.undated} LIMIT ?) u UNION ALL "+rows+"{o.due} > {aside} AND {o.due} <= {now} LIMIT ?) d) m "+
@@ -114,7 +114,7 @@ func (x *Outbox) setAside(ctx context.Context, state *asideState, turn dedup.Out
 // or dropped before that was committed, nothing else would restore them until [Outbox.restoreIfDue].
 func (x *Outbox) restoreIfUnblocked(ctx context.Context, turn dedup.OutboxTurn, seqs []int64) error {
 	var free []int64
-	err := x.Transact(ctx, func(s Session) error {
+	err := x.Transact(ctx, func(s OutboxSession) error {
 		free = nil
 		return s.Query(ctx, CollectColumn(&free), "SELECT m.hash FROM (SELECT hash, min(seq) AS seq FROM {outbox} WHERE seq ? GROUP BY hash) m WHERE "+
 			blockerSQL(turn.Pass, "")+" IS NULL", In(seqs), turn.Topic)
@@ -166,14 +166,14 @@ func (x *Outbox) restore(ctx context.Context, topic string, pass bool, hashes []
 		}
 	}
 	var free []int64
-	err := x.Transact(ctx, func(s Session) error {
+	err := x.Transact(ctx, func(s OutboxSession) error {
 		free = nil
 		return s.Query(ctx, CollectColumn(&free), "SELECT m.hash FROM ("+rows+") m WHERE "+blockerSQL(pass, "")+" IS NULL", topic, among, topic)
 	})
 	// Each transaction restores about asideAtOnce rows, from the key free[0] and the seq after on.
 	keys, after := len(free), int64(0)
 	for err == nil && len(free) > 0 {
-		err = x.Transact(ctx, func(s Session) error {
+		err = x.Transact(ctx, func(s OutboxSession) error {
 			var seqs []int64
 			for len(free) > 0 && len(seqs) < asideAtOnce {
 				before := len(seqs)
