@@ -9,6 +9,13 @@ import (
 	"time"
 )
 
+// The values of the outbox's column state.
+const (
+	stateWaiting = iota
+	stateHeld
+	stateParked
+)
+
 func microseconds(n int64) time.Duration { return time.Duration(n) * time.Microsecond }
 
 // named returns the full name of one of the store's tables.
@@ -87,12 +94,12 @@ func outbox(ctx context.Context, p *Plan, out *Check) (err error) {
 		}
 		total += n
 		switch state {
-		case 0:
+		case stateWaiting:
 			add(Stuck, topic, old, "not sent for longer than "+formatDuration(p.Settle), added)
 			add(RetryLate, topic, tried, "first tried before the broker's window of "+formatDuration(p.Window)+" and not yet sent", first)
-		case 1:
+		case stateHeld:
 			add(Held, topic, n, "held back", first)
-		case 2:
+		case stateParked:
 			add(Parked, topic, n, "refused permanently", added)
 		default:
 			return fmt.Errorf("%w: %s: a row is in the state %d, which is unknown", ErrTable, o.Name, state)

@@ -18,7 +18,7 @@ func (s *Store) newCalls() *calls {
 		Check:  checkNames,
 		Exists: func(err error) bool { return number(err) == duplicateKey }, // this error rolls back only the statement
 		Expire: func(ctx context.Context, consumer string, before time.Time) (int64, error) {
-			return s.deleteWhere(ctx, "onceline_call", fmt.Sprintf("consumer = x'%x' AND state IN (2, 4) AND changed < %d", consumer, before.UnixMicro()), "")
+			return s.deleteWhere(ctx, "onceline_call", fmt.Sprintf("consumer = x'%x' AND state IN "+sqltx.EndedCallStates+" AND changed < %d", consumer, before.UnixMicro()), "")
 		},
 		Transact: sqltx.TransactorOf(s),
 	})

@@ -74,7 +74,7 @@ func (s *Store) StoppedOutbox(ctx context.Context, topic string, after int64, li
 	err = s.Transact(ctx, func(tx *sql.Tx) error {
 		stopped = nil
 		return each(ctx, tx, fmt.Sprintf(`SELECT seq, id, ordering, state, coalesce(reason, ''), attempts, at FROM onceline_outbox
-			WHERE topic = %s AND state <> 0 AND seq > %d ORDER BY seq LIMIT %d`, quoted(topic), after, limit), sqltx.CollectStopped(&stopped))
+			WHERE topic = %s AND state <> `+sqltx.Waiting+` AND seq > %d ORDER BY seq LIMIT %d`, quoted(topic), after, limit), sqltx.CollectStopped(&stopped))
 	})
 	if err != nil {
 		return nil, fmt.Errorf("dedup/mysql: stopped: %w", err)
@@ -84,7 +84,7 @@ func (s *Store) StoppedOutbox(ctx context.Context, topic string, after int64, li
 
 // ReleaseOutbox implements [dedup.OutboxStore].
 func (s *Store) ReleaseOutbox(ctx context.Context, topic string, seqs ...int64) (int, error) {
-	return s.changeStopped(ctx, updateRows(seqs, "state = 0, tried = NULL, due = NULL, reason = NULL"), topic, seqs)
+	return s.changeStopped(ctx, updateRows(seqs, "state = "+sqltx.Waiting+", tried = NULL, due = NULL, reason = NULL"), topic, seqs)
 }
 
 // DropOutbox implements [dedup.OutboxStore].
@@ -97,7 +97,7 @@ func (s *Store) changeStopped(ctx context.Context, what, topic string, seqs []in
 		return 0, nil
 	}
 	err = s.Transact(ctx, func(tx *sql.Tx) error {
-		result, err := tx.ExecContext(ctx, what+" WHERE topic = "+quoted(topic)+" AND state <> 0")
+		result, err := tx.ExecContext(ctx, what+" WHERE topic = "+quoted(topic)+" AND state <> "+sqltx.Waiting)
 		if err != nil {
 			return err
 		}

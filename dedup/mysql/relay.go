@@ -133,7 +133,7 @@ func (t *outboxTurn) sources() (all, untimed, timed rowSource) {
 // fromSQL returns the FROM and WHERE clauses for a source's rows in lanes. The index is forced,
 // because the statistics of a table that was just filled mislead the planner.
 func (t *outboxTurn) fromSQL(s rowSource, lanes ...int) string {
-	return fmt.Sprintf("FROM onceline_outbox o FORCE INDEX (%s) WHERE o.topic = %s AND o.state = 0 AND o.lane IN (%s) AND %s", s.index, t.topic, numbers(lanes), s.condition)
+	return fmt.Sprintf("FROM onceline_outbox o FORCE INDEX (%s) WHERE o.topic = %s AND o.state = "+sqltx.Waiting+" AND o.lane IN (%s) AND %s", s.index, t.topic, numbers(lanes), s.condition)
 }
 
 // lanesWith returns those of lanes in which a source has at least n rows. Each lane is a constant
@@ -235,7 +235,7 @@ func (t *outboxTurn) claimRows(ctx context.Context, tx *sql.Tx) ([]dedup.OutboxR
 func (t *outboxTurn) recordCrash(ctx context.Context, tx *sql.Tx) error {
 	bySince := map[int64][]int64{}
 	err := each(ctx, tx, "SELECT l.since, o.seq FROM onceline_outbox_lane l STRAIGHT_JOIN onceline_outbox o FORCE INDEX (onceline_outbox_waiting) ON o.topic = l.topic AND o.lane = l.lane WHERE l.topic = "+t.topic+
-		" AND l.lane IN ("+numbers(t.lanes)+") AND l.upto > 0 AND o.seq <= l.upto AND o.state = 0 AND o.tried IS NULL AND "+sqltx.Offered, func(scan func(...any) error) error {
+		" AND l.lane IN ("+numbers(t.lanes)+") AND l.upto > 0 AND o.seq <= l.upto AND o.state = "+sqltx.Waiting+" AND o.tried IS NULL AND "+sqltx.Offered, func(scan func(...any) error) error {
 		var since, seq int64
 		err := scan(&since, &seq)
 		bySince[since] = append(bySince[since], seq)
@@ -327,14 +327,14 @@ func (t *outboxTurn) nextRows(ctx context.Context, tx *sql.Tx, perLane int) ([]d
 // rowsSQL returns the query for the first rows of each locked lane that may be sent. Its cost doesn't
 // depend on the backlog, because it reads in the order of an index unless there are few rows.
 func (t *outboxTurn) rowsSQL(perLane int) string {
-	stopped := "b.state <> 0 OR "
+	stopped := "b.state <> " + sqltx.Waiting + " OR "
 	if t.Pass {
 		stopped = ""
 	}
 	first := func(s rowSource, limit int, lanes ...int) string {
 		return fmt.Sprintf(`(SELECT o.seq, o.lane, o.hash, o.attempts, coalesce(%s - o.tried, 0) AS age, length(o.body) AS size %s
 			AND (o.hash = 0 OR NOT EXISTS (SELECT 1 FROM onceline_outbox b FORCE INDEX (onceline_outbox_blocks)
-				WHERE b.topic = o.topic AND b.blocks = o.hash AND b.seq < o.seq AND (%sb.state = 0 AND b.due NOT BETWEEN 0 AND %[1]s)))
+				WHERE b.topic = o.topic AND b.blocks = o.hash AND b.seq < o.seq AND (%sb.state = `+sqltx.Waiting+` AND b.due NOT BETWEEN 0 AND %[1]s)))
 			ORDER BY o.seq LIMIT %[4]d)`, t.clock(), t.fromSQL(s, lanes...), stopped, limit)
 	}
 	all, untimed, timed := t.sources()

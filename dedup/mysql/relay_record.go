@@ -86,7 +86,7 @@ func (s *Store) SettleRelay(ctx context.Context, topic string, term int64, fate 
 			case dedup.OutboxSent:
 				_, err = tx.ExecContext(ctx, deleteRows(row.Seqs)+these)
 			case dedup.OutboxHeld:
-				_, err = tx.ExecContext(ctx, updateRows(row.Seqs, "state = 1, attempts = attempts + 1, due = NULL, reason = "+quoted(fate.Reason))+these+" AND state = 0")
+				_, err = tx.ExecContext(ctx, updateRows(row.Seqs, "state = "+sqltx.Held+", attempts = attempts + 1, due = NULL, reason = "+quoted(fate.Reason))+these+" AND state = "+sqltx.Waiting)
 			case dedup.OutboxLeft:
 			default:
 				err = fmt.Errorf("a prepared transaction's rows can't be %v", fate.State)

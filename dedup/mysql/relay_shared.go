@@ -39,8 +39,8 @@ func (x *sharedOutbox) PoolSize() int { return x.s.db.Stats().MaxOpenConnections
 // reads only the first index entry of each lane.
 func (x *sharedOutbox) DueTopics(ctx context.Context) (topics []string, err error) {
 	const lanes = "SELECT topic, state, lane, min(due) AS due FROM onceline_outbox {by due} "
-	query := "SELECT topic FROM (" + lanes + "GROUP BY topic, state, lane) l WHERE state = 0 AND due <= {now} UNION " +
-		"SELECT topic FROM (SELECT topic, state, lane, min(seq) FROM onceline_outbox {by due} WHERE due IS NULL GROUP BY topic, state, lane) l WHERE state = 0"
+	query := "SELECT topic FROM (" + lanes + "GROUP BY topic, state, lane) l WHERE state = " + sqltx.Waiting + " AND due <= {now} UNION " +
+		"SELECT topic FROM (SELECT topic, state, lane, min(seq) FROM onceline_outbox {by due} WHERE due IS NULL GROUP BY topic, state, lane) l WHERE state = " + sqltx.Waiting
 	rows, err := x.s.db.QueryContext(ctx, x.s.bind(query))
 	if err = sqltx.Each(rows, err, sqltx.CollectColumn(&topics)); number(err) == noSuchIndex {
 		x.s.dueIndex.Store(false)

@@ -29,7 +29,7 @@ func (c *core) newCalls() *calls {
 
 func (c *core) expireCalls(ctx context.Context, consumer string, before time.Time) (total int64, err error) {
 	const query = `DELETE FROM {schema}onceline_call WHERE key = ANY (ARRAY(SELECT key FROM {schema}onceline_call
-		WHERE consumer = ? AND state IN (2, 4) AND changed < ? LIMIT ?)) AND state IN (2, 4) AND changed < ?`
+		WHERE consumer = ? AND state IN ` + sqltx.EndedCallStates + ` AND changed < ? LIMIT ?)) AND state IN ` + sqltx.EndedCallStates + ` AND changed < ?`
 	for {
 		n, err := sqltx.Transactor(c.transactShared).Exec(ctx, query, text(consumer), before.UnixMicro(), int64(chunk), before.UnixMicro())
 		total += n

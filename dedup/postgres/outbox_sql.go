@@ -29,10 +29,11 @@ const (
 	// the parameter @clock, or the database's clock if that is NULL.
 	outboxNowText = "(SELECT coalesce(@clock::bigint, (extract(epoch FROM statement_timestamp()) * 1000000)::bigint))"
 	stoppedText   = `SELECT seq, id, key, state::bigint, coalesce(reason, ''), attempts::bigint, at FROM {outbox}
-		WHERE topic = @topic AND state <> 0 AND seq > @after::bigint ORDER BY seq LIMIT @limit::bigint`
-	releaseOutboxText = "UPDATE {outbox} SET state = 0, tried = NULL, due = NULL, reason = NULL WHERE topic = @topic AND state <> 0 AND seq = ANY (@seqs::text::bigint[])"
-	dropOutboxText    = "DELETE FROM {outbox} WHERE topic = @topic AND state <> 0 AND seq = ANY (@seqs::text::bigint[])"
-	sequenceText      = `SELECT coalesce((SELECT s.seqcache FROM pg_depend d JOIN pg_sequence s ON s.seqrelid = d.objid
+		WHERE topic = @topic AND state <> ` + sqltx.Waiting + ` AND seq > @after::bigint ORDER BY seq LIMIT @limit::bigint`
+	releaseOutboxText = "UPDATE {outbox} SET state = " + sqltx.Waiting + ", tried = NULL, due = NULL, reason = NULL " +
+		"WHERE topic = @topic AND state <> " + sqltx.Waiting + " AND seq = ANY (@seqs::text::bigint[])"
+	dropOutboxText = "DELETE FROM {outbox} WHERE topic = @topic AND state <> " + sqltx.Waiting + " AND seq = ANY (@seqs::text::bigint[])"
+	sequenceText   = `SELECT coalesce((SELECT s.seqcache FROM pg_depend d JOIN pg_sequence s ON s.seqrelid = d.objid
 		WHERE d.refobjid = to_regclass(@table) AND d.deptype IN ('a', 'i') LIMIT 1), 0)`
 )
 

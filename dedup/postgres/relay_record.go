@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/dedup/internal/sqltx"
 )
 
 var (
@@ -70,7 +71,8 @@ func (c *core) SettleRelay(ctx context.Context, topic string, term int64, fate d
 		case dedup.OutboxSent:
 			_, err = q.exec(ctx, c.relayText("DELETE FROM {outbox}"+these), topic)
 		case dedup.OutboxHeld:
-			_, err = q.exec(ctx, c.relayText("UPDATE {outbox} SET state = 1, attempts = attempts + 1, due = NULL, reason = $2"+these+" AND state = 0"), topic, text(fate.Reason))
+			const hold = "UPDATE {outbox} SET state = " + sqltx.Held + ", attempts = attempts + 1, due = NULL, reason = $2"
+			_, err = q.exec(ctx, c.relayText(hold+these+" AND state = "+sqltx.Waiting), topic, text(fate.Reason))
 		case dedup.OutboxLeft:
 		default:
 			err = fmt.Errorf("a prepared transaction's rows can't be %v", fate.State)

@@ -66,10 +66,10 @@ func (x *sharedOutbox) PoolSize() int { return x.poolSize() }
 
 // dueTopicsText jumps from one topic with waiting rows to the next, and looks for a due row in its
 // lanes.
-const dueTopicsText = `WITH RECURSIVE t (topic) AS ((SELECT topic FROM {outbox} WHERE state = 0 ORDER BY topic LIMIT 1)
-		UNION ALL SELECT (SELECT n.topic FROM {outbox} n WHERE n.state = 0 AND n.topic > t.topic ORDER BY n.topic LIMIT 1) FROM t WHERE t.topic IS NOT NULL)
+const dueTopicsText = `WITH RECURSIVE t (topic) AS ((SELECT topic FROM {outbox} WHERE state = ` + sqltx.Waiting + ` ORDER BY topic LIMIT 1)
+		UNION ALL SELECT (SELECT n.topic FROM {outbox} n WHERE n.state = ` + sqltx.Waiting + ` AND n.topic > t.topic ORDER BY n.topic LIMIT 1) FROM t WHERE t.topic IS NOT NULL)
 	SELECT topic FROM t WHERE topic IS NOT NULL AND (SELECT true FROM generate_series(0, 63) g (lane) CROSS JOIN LATERAL (
-		SELECT FROM {outbox} o WHERE o.topic = t.topic AND o.lane = g.lane AND o.state = 0 AND {o.due} <= {now} ORDER BY {o.due} LIMIT 1) o LIMIT 1)`
+		SELECT FROM {outbox} o WHERE o.topic = t.topic AND o.lane = g.lane AND o.state = ` + sqltx.Waiting + ` AND {o.due} <= {now} ORDER BY {o.due} LIMIT 1) o LIMIT 1)`
 
 func (x *sharedOutbox) DueTopics(ctx context.Context) (topics []string, err error) {
 	err = x.Transact(ctx, func(s sqltx.OutboxSession) error {

@@ -36,12 +36,12 @@ const (
 	// always true, and its subquery never runs. It only raises the estimated cost of a generic plan, so
 	// that the server plans each execution, with any driver. That cost stays below jit_above_cost.
 	probeText = `SELECT coalesce(sum(seq) % 1000000007 + 1, 0)::bigint, coalesce(max(seq), 0) FROM (SELECT seq FROM {outbox}
-		WHERE topic = @topic AND state = 0 AND lane = ANY ({all lanes}) AND seq > @horizon::bigint AND due IS NULL LIMIT 100) n
+		WHERE topic = @topic AND state = ` + sqltx.Waiting + ` AND lane = ANY ({all lanes}) AND seq > @horizon::bigint AND due IS NULL LIMIT 100) n
 		WHERE @horizon::bigint IS NOT NULL OR (SELECT count(*) FROM generate_series(1, 5000000)) > 0`
 
 	// inLaneText is the common part of the next fragments. It selects the waiting rows
 	// (alias o) of one lane (alias g). Each fragment orders them to match an index.
-	inLaneText = "FROM {outbox} o WHERE o.topic = @topic AND o.lane = g.lane AND o.state = 0"
+	inLaneText = "FROM {outbox} o WHERE o.topic = @topic AND o.lane = g.lane AND o.state = " + sqltx.Waiting
 	// scanRowsText selects all due rows in the order of seq. It has to scan past
 	// the delayed rows.
 	scanRowsText = inLaneText + " AND (o.due IS NULL OR o.due <= {now} AND o.due <> " + asideText + ") {and} ORDER BY o.seq"
@@ -62,7 +62,8 @@ const (
 	// unblockedText is a condition that is true if no earlier row with the same key as row
 	// o is held, parked, set aside or not yet due. With @pass, held and parked rows don't count.
 	unblockedText = `(o.hash = 0 OR NOT EXISTS (SELECT 1 FROM {outbox} b WHERE b.topic = o.topic AND b.hash = o.hash AND b.seq < o.seq
-		AND (b.state <> 0 OR b.due IS NOT NULL) AND (b.state <> 0 AND NOT @pass::boolean OR b.state = 0 AND (b.due > {now} OR b.due = ` + asideText + `))))`
+		AND (b.state <> ` + sqltx.Waiting + ` OR b.due IS NOT NULL)
+		AND (b.state <> ` + sqltx.Waiting + ` AND NOT @pass::boolean OR b.state = ` + sqltx.Waiting + ` AND (b.due > {now} OR b.due = ` + asideText + `))))`
 
 	// lanesText selects the lanes that have due rows, and tries to lock up to @limit of them,
 	// in rotation from the lane @first. For each lane it returns the seq of the first row that
@@ -91,7 +92,7 @@ const (
 		ORDER BY c.seq LIMIT @limit::bigint) f) s WHERE before < @bytes::bigint),
 	crashed AS (UPDATE {outbox} u SET tried = (SELECT since FROM g WHERE g.lane = u.lane) WHERE u.ctid = ANY (ARRAY(
 		SELECT c.ctid FROM (SELECT * FROM g WHERE @guard::boolean AND upto > 0) l CROSS JOIN LATERAL (SELECT o.ctid FROM {outbox} o
-			WHERE o.topic = @topic AND o.lane = l.lane AND o.state = 0 AND o.seq <= l.upto AND o.tried IS NULL AND ` + sqltx.Offered + ` OFFSET 0) c))),
+			WHERE o.topic = @topic AND o.lane = l.lane AND o.state = ` + sqltx.Waiting + ` AND o.seq <= l.upto AND o.tried IS NULL AND ` + sqltx.Offered + ` OFFSET 0) c))),
 	marked AS (INSERT INTO {lane} (topic, lane, upto, since, turn)
 		SELECT @topic, lane, max(seq), {now}, @turn::bigint FROM (SELECT lane, seq FROM batch UNION ALL SELECT lane, 0 FROM g WHERE upto > 0) m
 		WHERE @guard::boolean GROUP BY lane
@@ -111,7 +112,7 @@ const (
 		UNION ALL (` + candidateText + `FROM {outbox} o WHERE o.ctid = ANY (r.tids) AND cardinality(r.tids) < {sort limit} AND ` + unblockedText + ` OFFSET 0)
 		UNION ALL ({scan} LIMIT @quota::bigint) OFFSET 0) c ORDER BY c.seq LIMIT @quota::bigint`
 
-	failedText = `UPDATE {outbox} o SET state = f.state, attempts = o.attempts + 1, reason = f.reason, due = CASE WHEN f.state = 0 THEN {now} + f.delay END,
+	failedText = `UPDATE {outbox} o SET state = f.state, attempts = o.attempts + 1, reason = f.reason, due = CASE WHEN f.state = ` + sqltx.Waiting + ` THEN {now} + f.delay END,
 		tried = CASE WHEN f.maybe THEN coalesce(o.tried, (SELECT l.since FROM {lane} l WHERE l.topic = o.topic AND l.lane = o.lane AND l.upto >= o.seq)) ELSE o.tried END
 		FROM unnest(@seqs::text::bigint[], @states::text::smallint[], @delays::text::bigint[], @maybes::text::boolean[], @reasons::text::text[]) AS f (seq, state, delay, maybe, reason)
 		WHERE o.seq = f.seq`

@@ -21,7 +21,7 @@ func (s *Store) newCalls() *calls {
 }
 
 func (s *Store) expireCalls(ctx context.Context, consumer string, before time.Time) (total int64, err error) {
-	const query = "DELETE FROM onceline_call WHERE key IN (SELECT key FROM onceline_call WHERE consumer = ? AND state IN (2, 4) AND changed < ? LIMIT ?)"
+	const query = "DELETE FROM onceline_call WHERE key IN (SELECT key FROM onceline_call WHERE consumer = ? AND state IN " + sqltx.EndedCallStates + " AND changed < ? LIMIT ?)"
 	for n := int64(chunk); n == chunk; total += n {
 		n, err = sqltx.TransactorOf(s).Exec(ctx, query, consumer, before.UnixMicro(), int64(chunk))
 		if err != nil {

@@ -92,12 +92,12 @@ const (
 	addText = "INSERT INTO onceline_outbox (topic, lane, hash, at, added, id, key, meta, body, due) VALUES (?1, ?2, ?3, ?4, coalesce(?10, ?5), ?6, ?7, ?8, ?9, ?10)"
 	// inLaneText is a SQL condition that selects the waiting rows (alias o) of one
 	// lane (alias g).
-	inLaneText = "o.topic = @topic AND o.state = 0 AND o.lane = g.lane"
+	inLaneText = "o.topic = @topic AND o.state = " + sqltx.Waiting + " AND o.lane = g.lane"
 	// lanesText selects the free lanes that have due rows. It jumps from one lane with rows to the
 	// next. It avoids EXISTS, which SQLite turns into a join that reads the whole lane. A row
 	// that is set aside has the due time -1.
-	lanesText = `WITH RECURSIVE g (lane) AS (SELECT min(lane) FROM onceline_outbox WHERE topic = @topic AND state = 0
-		UNION ALL SELECT (SELECT min(n.lane) FROM onceline_outbox n WHERE n.topic = @topic AND n.state = 0 AND n.lane > g.lane) FROM g WHERE g.lane IS NOT NULL)
+	lanesText = `WITH RECURSIVE g (lane) AS (SELECT min(lane) FROM onceline_outbox WHERE topic = @topic AND state = ` + sqltx.Waiting + `
+		UNION ALL SELECT (SELECT min(n.lane) FROM onceline_outbox n WHERE n.topic = @topic AND n.state = ` + sqltx.Waiting + ` AND n.lane > g.lane) FROM g WHERE g.lane IS NOT NULL)
 	SELECT g.lane FROM g WHERE coalesce((SELECT nullif(coalesce(o.due, 0), -1) FROM onceline_outbox o WHERE ` + inLaneText + ` ORDER BY o.due LIMIT 1),
 		(SELECT o.due FROM onceline_outbox o WHERE ` + inLaneText + ` AND o.due >= 0 ORDER BY o.due LIMIT 1)) <= @now
 	AND NOT EXISTS (SELECT 1 FROM onceline_outbox_lane l WHERE l.topic = @topic AND l.lane = g.lane AND l.until > @now AND (@owner = 0 OR l.turn >= 0))
@@ -105,12 +105,13 @@ const (
 	// leftoverText handles the lanes whose lease a crashed relay left behind. It saves the
 	// start of that lease as the first attempt of the rows that the relay may have sent.
 	leftoverText = `UPDATE onceline_outbox AS r SET tried = (SELECT l.since FROM onceline_outbox_lane l WHERE l.topic = r.topic AND l.lane = r.lane)
-		WHERE r.seq IN (SELECT o.seq FROM onceline_outbox_lane l CROSS JOIN onceline_outbox o ON o.topic = l.topic AND o.lane = l.lane AND o.seq <= l.upto AND o.state = 0 AND o.tried IS NULL
+		WHERE r.seq IN (SELECT o.seq FROM onceline_outbox_lane l CROSS JOIN onceline_outbox o ON o.topic = l.topic AND o.lane = l.lane
+			AND o.seq <= l.upto AND o.state = ` + sqltx.Waiting + ` AND o.tried IS NULL
 			WHERE l.topic = @topic AND l.lane IN (SELECT value FROM json_each(@lanes)) AND l.upto > 0 AND ` + sqltx.Offered + `)`
 	// unblockedText is a condition that is true if no earlier row with the same key as row
 	// o is held, parked, set aside or not yet due. With @pass, held and parked rows don't count.
 	unblockedText = `(o.hash = 0 OR NOT EXISTS (SELECT 1 FROM onceline_outbox b WHERE b.topic = o.topic AND b.hash = o.hash AND b.seq < o.seq
-		AND (b.state <> 0 OR b.due IS NOT NULL) AND (b.state <> 0 AND NOT @pass OR b.state = 0 AND b.due NOT BETWEEN 0 AND @now)))`
+		AND (b.state <> ` + sqltx.Waiting + ` OR b.due IS NOT NULL) AND (b.state <> ` + sqltx.Waiting + ` AND NOT @pass OR b.state = ` + sqltx.Waiting + ` AND b.due NOT BETWEEN 0 AND @now)))`
 	// readText selects the next batch. It takes the first @share rows of each lane that may be
 	// sent, and returns the oldest of them.
 	//
@@ -131,7 +132,7 @@ const (
 	WHERE before < @bytes ORDER BY seq`
 	leaseText = `INSERT INTO onceline_outbox_lane (topic, lane, upto, since, turn, until) VALUES (@topic, @lane, @upto, @now, @turn, @until)
 		ON CONFLICT (topic, lane) DO UPDATE SET upto = excluded.upto, since = excluded.since, turn = excluded.turn, until = excluded.until`
-	failedText = `UPDATE onceline_outbox SET state = @state, attempts = attempts + 1, reason = @reason, due = CASE WHEN @state = 0 THEN @now + @delay END,
+	failedText = `UPDATE onceline_outbox SET state = @state, attempts = attempts + 1, reason = @reason, due = CASE WHEN @state = ` + sqltx.Waiting + ` THEN @now + @delay END,
 		tried = CASE WHEN @maybe THEN coalesce(tried, (SELECT since FROM onceline_outbox_lane l WHERE l.topic = @topic AND l.lane = @lane)) ELSE tried END
 		WHERE seq = @seq`
 	clearText = "UPDATE onceline_outbox_lane SET upto = 0 WHERE topic = @topic AND lane IN (SELECT value FROM json_each(@lanes))"
@@ -303,7 +304,7 @@ func (s *Store) StoppedOutbox(ctx context.Context, topic string, after int64, li
 	err = s.Transact(ctx, func(tx *sql.Tx) error {
 		stopped = nil
 		return each(ctx, tx, sqltx.CollectStopped(&stopped), `SELECT seq, id, key, state, coalesce(reason, ''), attempts, at FROM onceline_outbox
-			WHERE topic = ? AND state <> 0 AND seq > ? ORDER BY seq LIMIT ?`, topic, after, limit)
+			WHERE topic = ? AND state <> `+sqltx.Waiting+` AND seq > ? ORDER BY seq LIMIT ?`, topic, after, limit)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("dedup/sqlite: stopped: %w", err)
@@ -313,7 +314,7 @@ func (s *Store) StoppedOutbox(ctx context.Context, topic string, after int64, li
 
 // ReleaseOutbox implements [dedup.OutboxStore].
 func (s *Store) ReleaseOutbox(ctx context.Context, topic string, seqs ...int64) (int, error) {
-	return s.changeStopped(ctx, "UPDATE onceline_outbox SET state = 0, tried = NULL, due = NULL, reason = NULL", topic, seqs)
+	return s.changeStopped(ctx, "UPDATE onceline_outbox SET state = "+sqltx.Waiting+", tried = NULL, due = NULL, reason = NULL", topic, seqs)
 }
 
 // DropOutbox implements [dedup.OutboxStore].
@@ -325,7 +326,7 @@ func (s *Store) changeStopped(ctx context.Context, what, topic string, seqs []in
 	err = s.Transact(ctx, func(tx *sql.Tx) error {
 		n = 0
 		for _, seq := range seqs {
-			result, err := tx.ExecContext(ctx, what+" WHERE topic = ? AND state <> 0 AND seq = ?", topic, seq)
+			result, err := tx.ExecContext(ctx, what+" WHERE topic = ? AND state <> "+sqltx.Waiting+" AND seq = ?", topic, seq)
 			if err != nil {
 				return err
 			}

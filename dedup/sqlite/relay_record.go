@@ -64,7 +64,7 @@ func (s *Store) SettleRelay(ctx context.Context, topic string, term int64, fate 
 			case dedup.OutboxSent:
 				_, err = tx.ExecContext(ctx, "DELETE FROM onceline_outbox"+these, rows...)
 			case dedup.OutboxHeld:
-				_, err = tx.ExecContext(ctx, "UPDATE onceline_outbox SET state = 1, attempts = attempts + 1, due = NULL, reason = @reason"+these+" AND state = 0", rows...)
+				_, err = tx.ExecContext(ctx, "UPDATE onceline_outbox SET state = "+sqltx.Held+", attempts = attempts + 1, due = NULL, reason = @reason"+these+" AND state = "+sqltx.Waiting, rows...)
 			case dedup.OutboxLeft:
 			default:
 				err = fmt.Errorf("a prepared transaction's rows can't be %v", fate.State)

@@ -34,11 +34,11 @@ func (*sharedOutbox) PoolSize() int { return 0 }
 
 // dueTopicsText jumps from one topic with waiting rows to the next, and in each topic from one
 // lane to the next, until it finds a due row.
-const dueTopicsText = `WITH RECURSIVE t (topic) AS (SELECT min(topic) FROM onceline_outbox WHERE state = 0
-		UNION ALL SELECT (SELECT min(n.topic) FROM onceline_outbox n WHERE n.state = 0 AND n.topic > t.topic) FROM t WHERE t.topic IS NOT NULL)
+const dueTopicsText = `WITH RECURSIVE t (topic) AS (SELECT min(topic) FROM onceline_outbox WHERE state = ` + sqltx.Waiting + `
+		UNION ALL SELECT (SELECT min(n.topic) FROM onceline_outbox n WHERE n.state = ` + sqltx.Waiting + ` AND n.topic > t.topic) FROM t WHERE t.topic IS NOT NULL)
 	SELECT topic FROM t WHERE topic IS NOT NULL AND (WITH RECURSIVE g (lane) AS (SELECT -1
-		UNION ALL SELECT (SELECT min(n.lane) FROM onceline_outbox n WHERE n.topic = t.topic AND n.state = 0 AND n.lane > g.lane) FROM g WHERE g.lane IS NOT NULL)
-		SELECT 1 FROM g WHERE (SELECT coalesce(o.due, 0) FROM onceline_outbox o WHERE o.topic = t.topic AND o.state = 0 AND o.lane = g.lane ORDER BY o.due LIMIT 1) <= ?)`
+		UNION ALL SELECT (SELECT min(n.lane) FROM onceline_outbox n WHERE n.topic = t.topic AND n.state = ` + sqltx.Waiting + ` AND n.lane > g.lane) FROM g WHERE g.lane IS NOT NULL)
+		SELECT 1 FROM g WHERE (SELECT coalesce(o.due, 0) FROM onceline_outbox o WHERE o.topic = t.topic AND o.state = ` + sqltx.Waiting + ` AND o.lane = g.lane ORDER BY o.due LIMIT 1) <= ?)`
 
 // DueTopics and RecentRows run outside a transaction, so they don't take the write lock.
 func (x *sharedOutbox) DueTopics(ctx context.Context) (topics []string, err error) {

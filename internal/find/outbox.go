@@ -12,6 +12,9 @@ const (
 	outboxParked = 2
 )
 
+// sqlOutboxWaiting is the state of the other rows, for SQL texts.
+const sqlOutboxWaiting = "0"
+
 // findInOutbox returns the status of the event's oldest row in each topic. The outbox has no index by
 // ID, so the query reads all its rows.
 func (f Finder) findInOutbox(ctx context.Context, q Query) (all []Status, err error) {
@@ -23,7 +26,7 @@ func (f Finder) findInOutbox(ctx context.Context, q Query) (all []Status, err er
 	)
 	// A delayed row blocks no other row.
 	blocker := "SELECT b.id FROM {table} b WHERE o.hash <> 0 AND b.topic = o.topic AND b.hash = o.hash AND b.seq < o.seq " +
-		"AND (b.state <> 0 OR b.due IS NOT NULL AND b.attempts > 0) ORDER BY b.seq LIMIT 1"
+		"AND (b.state <> " + sqlOutboxWaiting + " OR b.due IS NOT NULL AND b.attempts > 0) ORDER BY b.seq LIMIT 1"
 	query := "SELECT topic, seq, state, coalesce(reason, ''), attempts, coalesce(due, 0), {now}, (" + blocker + ") FROM {table} o WHERE id = ? ORDER BY topic, seq"
 
 	store := f.Table.SQL()

@@ -48,7 +48,7 @@ func NewCalls(d CallDialect) *Calls {
 		insert: in.Replace("INSERT INTO {schema}onceline_call ({key}, {columns}) VALUES (?, ?, ?, ?, 1, ?, ?, ?, ?, ?, ?, ?, ?)" + d.Conflict),
 		update: in.Replace(`UPDATE {schema}onceline_call SET state = ?, version = version + 1, token = ?, attempts = ?, {first} = ?, changed = ?, due = ?,
 			request = ?, result = ?, note = ? WHERE {key} = ? AND version = ?`),
-		open: in.Replace(`SELECT {columns} FROM {schema}onceline_call WHERE consumer = ? AND {key} > ? AND state IN (1, 3) AND (state = 3 OR due <= ?)
+		open: in.Replace(`SELECT {columns} FROM {schema}onceline_call WHERE consumer = ? AND {key} > ? AND state IN ` + openCallStates + ` AND (state = ` + callUnresolved + ` OR due <= ?)
 			ORDER BY {key} LIMIT ?`),
 	}
 }

@@ -34,10 +34,10 @@ func ListQuery(q dedup.OutboxQuery, table, key, topic, now string) (string, erro
 	delayed := "attempts = 0 AND coalesce(due, 0) > " + now
 	condition, known := map[dedup.RowStatus]string{
 		"":               "",
-		dedup.RowWaiting: " AND state = 0 AND NOT (" + delayed + ")",
-		dedup.RowDelayed: " AND state = 0 AND " + delayed,
-		dedup.RowHeld:    " AND state = 1",
-		dedup.RowParked:  " AND state = 2",
+		dedup.RowWaiting: " AND state = " + Waiting + " AND NOT (" + delayed + ")",
+		dedup.RowDelayed: " AND state = " + Waiting + " AND " + delayed,
+		dedup.RowHeld:    " AND state = " + Held,
+		dedup.RowParked:  " AND state = " + Parked,
 	}[q.Status]
 	if !known {
 		return "", broker.Errorf(broker.ErrInvalid, nil, "the status %q is not waiting, delayed, held or parked", q.Status)
@@ -45,7 +45,7 @@ func ListQuery(q dedup.OutboxQuery, table, key, topic, now string) (string, erro
 	if q.Limit < 1 {
 		return "", broker.Errorf(broker.ErrInvalid, nil, "the limit is %d, and must be at least 1", q.Limit)
 	}
-	status := "CASE WHEN state = 1 THEN 'held' WHEN state = 2 THEN 'parked' WHEN " + delayed + " THEN 'delayed' ELSE 'waiting' END"
+	status := "CASE WHEN state = " + Held + " THEN 'held' WHEN state = " + Parked + " THEN 'parked' WHEN " + delayed + " THEN 'delayed' ELSE 'waiting' END"
 	return fmt.Sprintf("SELECT seq, id, %s, %s, coalesce(reason, ''), attempts, length(body), at, due FROM %s WHERE topic = %s%s AND seq > %d ORDER BY seq LIMIT %d",
 		key, status, table, topic, condition, q.After, q.Limit), nil
 }
@@ -87,8 +87,8 @@ func CollectRow(r *dedup.OutboxRow) func(scan Scanner) error {
 // ReplaceParked replaces a parked row's content and releases the row. It reports whether the row
 // was parked.
 func (x *Outbox) ReplaceParked(ctx context.Context, transact Transactor, topic string, r dedup.OutboxRow) (bool, error) {
-	n, err := transact.Exec(ctx, `UPDATE {schema}onceline_outbox SET meta = ?, body = ?, state = 0, tried = NULL, due = NULL, reason = NULL
-		WHERE seq = ? AND topic = ? AND state = 2`, r.Meta, Blob(r.Body), r.Seq, topic)
+	n, err := transact.Exec(ctx, `UPDATE {schema}onceline_outbox SET meta = ?, body = ?, state = `+Waiting+`, tried = NULL, due = NULL, reason = NULL
+		WHERE seq = ? AND topic = ? AND state = `+Parked, r.Meta, Blob(r.Body), r.Seq, topic)
 	if err != nil || n == 0 {
 		return false, err
 	}

@@ -82,8 +82,8 @@ func CollectColumn[T any](list *[]T) func(Scanner) error {
 // RecentQuery returns the query of [relayhub.Store].RecentRows, for [CollectRecent]. The arguments
 // are SQL fragments.
 func RecentQuery(table, after string) string {
-	return "SELECT topic, sum(CASE WHEN state = 0 AND due IS NULL THEN seq % 1000000007 + 1 ELSE 0 END) AS sum, " +
-		"coalesce(min(CASE WHEN state = 0 AND due IS NULL THEN seq END), 0) AS lowest, max(seq) AS highest FROM (SELECT topic, seq, state, due FROM " +
+	return "SELECT topic, sum(CASE WHEN state = " + Waiting + " AND due IS NULL THEN seq % 1000000007 + 1 ELSE 0 END) AS sum, " +
+		"coalesce(min(CASE WHEN state = " + Waiting + " AND due IS NULL THEN seq END), 0) AS lowest, max(seq) AS highest FROM (SELECT topic, seq, state, due FROM " +
 		table + " WHERE seq > " + after + " ORDER BY seq LIMIT " + strconv.Itoa(relayhub.RecentLimit) + ") n GROUP BY topic"
 }
 
@@ -130,7 +130,7 @@ func (x *Outbox) SettleLate(ctx context.Context, topic string, pass bool, result
 			if kind.Unstored {
 				set += ", tried = NULL"
 			}
-			if err := s.Change(ctx, seqs, set, "topic = ? AND state = 0 AND reason = ?", append(args, topic, kind.Pending)...); err != nil {
+			if err := s.Change(ctx, seqs, set, "topic = ? AND state = "+Waiting+" AND reason = ?", append(args, topic, kind.Pending)...); err != nil {
 				return err
 			}
 		}

@@ -69,12 +69,12 @@ func (s *asideState) shouldExamine(lane int, blocked bool) bool {
 // blockerSQL returns a subquery that selects 1 if a row before the row m blocks its key for long,
 // and otherwise NULL. Its argument is the topic. retry is a further condition on a failing row.
 func blockerSQL(pass bool, retry string) string {
-	stopped := "b.state <> 0 OR "
+	stopped := "b.state <> " + Waiting + " OR "
 	if pass {
 		stopped = ""
 	}
-	return `(SELECT 1 FROM {outbox} b {by key} WHERE b.topic = ? AND {b.key} = m.hash AND b.seq < m.seq AND (b.state <> 0 OR b.due IS NOT NULL)
-		AND (` + stopped + "b.state = 0 AND b.attempts >= " + strconv.Itoa(stubbornAttempts) + retry + ") LIMIT 1)"
+	return `(SELECT 1 FROM {outbox} b {by key} WHERE b.topic = ? AND {b.key} = m.hash AND b.seq < m.seq AND (b.state <> ` + Waiting + ` OR b.due IS NOT NULL)
+		AND (` + stopped + "b.state = " + Waiting + " AND b.attempts >= " + strconv.Itoa(stubbornAttempts) + retry + ") LIMIT 1)"
 }
 
 // setAside sets aside the blocked rows at the start of a lane.
@@ -84,7 +84,7 @@ func (x *Outbox) setAside(ctx context.Context, state *asideState, turn dedup.Out
 		var seqs []int64
 		err := x.Transact(ctx, func(s OutboxSession) error {
 			seqs = nil
-			const rows = "SELECT * FROM (SELECT o.seq, o.hash, o.attempts FROM {outbox} o {by due} WHERE o.topic = ? AND o.state = 0 AND o.lane = ? AND "
+			const rows = "SELECT * FROM (SELECT o.seq, o.hash, o.attempts FROM {outbox} o {by due} WHERE o.topic = ? AND o.state = " + Waiting + " AND o.lane = ? AND "
 			err := s.Query(ctx, CollectColumn(&seqs), "SELECT m.seq FROM ("+rows+"{o.undated} LIMIT ?) u UNION ALL "+rows+"{o.due} > {aside} AND {o.due} <= {now} LIMIT ?) d) m "+
 				"WHERE m.hash <> 0 AND m.attempts = 0 AND "+blockerSQL(turn.Pass, " AND b.due > {now}")+" IS NOT NULL",
 				turn.Topic, int64(lane), int64(asideAtOnce), turn.Topic, int64(lane), int64(asideAtOnce), turn.Topic)
@@ -92,7 +92,7 @@ func (x *Outbox) setAside(ctx context.Context, state *asideState, turn dedup.Out
 				return err
 			}
 			rounds++
-			return s.Change(ctx, seqs, "due = {aside}", "state = 0 AND attempts = 0")
+			return s.Change(ctx, seqs, "due = {aside}", "state = "+Waiting+" AND attempts = 0")
 		})
 		if err == nil && more {
 			err = x.restoreIfUnblocked(ctx, turn, seqs)
@@ -158,9 +158,10 @@ func (x *Outbox) Restore(ctx context.Context, topic string) {
 // restore makes the rows due again that were set aside and that nothing blocks. It examines the keys
 // with the given hashes, or all keys if hashes is nil. It returns the number of keys restored.
 func (x *Outbox) restore(ctx context.Context, topic string, pass bool, hashes []int64) (int, error) {
-	rows, among := "SELECT b.hash, min(b.seq) AS seq FROM {outbox} b {by key} WHERE b.topic = ? AND {b.key} ? AND (b.state <> 0 OR b.due IS NOT NULL) AND b.due = {aside} GROUP BY b.hash", In(hashes)
+	rows, among := "SELECT b.hash, min(b.seq) AS seq FROM {outbox} b {by key} WHERE b.topic = ? AND {b.key} ? "+
+		"AND (b.state <> "+Waiting+" OR b.due IS NOT NULL) AND b.due = {aside} GROUP BY b.hash", In(hashes)
 	if hashes == nil {
-		rows = "SELECT o.hash, min(o.seq) AS seq FROM {outbox} o {by due} WHERE o.topic = ? AND o.state = 0 AND o.lane ? AND {o.due} = {aside} GROUP BY o.hash"
+		rows = "SELECT o.hash, min(o.seq) AS seq FROM {outbox} o {by due} WHERE o.topic = ? AND o.state = " + Waiting + " AND o.lane ? AND {o.due} = {aside} GROUP BY o.hash"
 		for lane := range int64(dedup.OutboxLanes) {
 			among = append(among, lane)
 		}
@@ -177,7 +178,8 @@ func (x *Outbox) restore(ctx context.Context, topic string, pass bool, hashes []
 			var seqs []int64
 			for len(free) > 0 && len(seqs) < asideAtOnce {
 				before := len(seqs)
-				err := s.Query(ctx, CollectColumn(&seqs), "SELECT b.seq FROM {outbox} b {by key} WHERE b.topic = ? AND {b.key} = ? AND b.seq > ? AND (b.state <> 0 OR b.due IS NOT NULL) AND b.due = {aside} "+
+				err := s.Query(ctx, CollectColumn(&seqs), "SELECT b.seq FROM {outbox} b {by key} WHERE b.topic = ? AND {b.key} = ? AND b.seq > ? "+
+					"AND (b.state <> "+Waiting+" OR b.due IS NOT NULL) AND b.due = {aside} "+
 					"ORDER BY b.seq LIMIT ?", topic, free[0], after, int64(asideAtOnce))
 				if err != nil {
 					return err

@@ -95,8 +95,8 @@ const SortLimit = 1000
 // table, the topic, and the current time in microseconds.
 func BacklogQuery(table, topic, now string) string {
 	count := func(condition string) string { return "count(CASE WHEN " + condition + " THEN 1 END), " }
-	return "SELECT " + count("state = 0") + count("state = 0 AND attempts = 0 AND due > "+now) + count("state = 0 AND attempts > 0") +
-		count("state = 1") + count("state = 2") + "coalesce(" + now + " - min(CASE WHEN state = 0 THEN added END), 0) FROM " + table + " WHERE topic = " + topic
+	return "SELECT " + count("state = "+Waiting) + count("state = "+Waiting+" AND attempts = 0 AND due > "+now) + count("state = "+Waiting+" AND attempts > 0") +
+		count("state = "+Held) + count("state = "+Parked) + "coalesce(" + now + " - min(CASE WHEN state = " + Waiting + " THEN added END), 0) FROM " + table + " WHERE topic = " + topic
 }
 
 // ScanBacklog reads the result of [BacklogQuery].

@@ -115,7 +115,8 @@ func (s *steadyTraffic) measure() (stored, unfinished int) {
 		}
 	})
 
-	const query = "SELECT count(*) FROM onceline_failed WHERE state = 1 OR state = 0 AND reason <> ''"
+	const scheduled, blocked = "0", "1"
+	const query = "SELECT count(*) FROM onceline_failed WHERE state = " + blocked + " OR state = " + scheduled + " AND reason <> ''"
 	if err := s.topology.(*serviceTopology).store.DB().QueryRowContext(s.ctx, query).Scan(&stored); err != nil {
 		s.failf(Harness, "", "count the stored events: %v", err)
 	}
