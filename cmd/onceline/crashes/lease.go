@@ -11,17 +11,17 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/cmd/onceline/internal/harnessdb"
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/redis"
 )
 
 // openRedis connects to the server at an address.
 func openRedis(address string, w *storeConns) (rueidis.Client, error) {
-	o, err := rueidis.ParseURL(address)
+	o, err := harnessdb.RedisOptions(address)
 	if err != nil {
 		return nil, err
 	}
-	o.DisableCache, o.ForceSingleClient = true, true
 	o.DialCtxFn = func(ctx context.Context, addr string, _ *net.Dialer, _ *tls.Config) (net.Conn, error) {
 		return w.dial(ctx, "tcp", addr)
 	}

@@ -2,17 +2,11 @@ package crashes
 
 import (
 	"context"
-	"database/sql"
 	"errors"
-	"fmt"
-	"net"
-	"net/url"
-	"strings"
 
-	driver "github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/stdlib"
 
+	"github.com/onceline/onceline/cmd/onceline/internal/harnessdb"
 	"github.com/onceline/onceline/dedup/mysql"
 	"github.com/onceline/onceline/dedup/postgres"
 	"github.com/onceline/onceline/dedup/sqlite"
@@ -32,30 +26,24 @@ func openSQLite(ctx context.Context, address string, _ *storeConns) (*database, 
 	return &database{db: s.DB(), store: s, calls: s, insert: insertText, count: countText, tables: createTables("TEXT"), closers: []func() error{s.Close}}, nil
 }
 
-// dialer returns w's dial function, or nil if w is nil.
-func dialer(w *storeConns) func(context.Context, string, string) (net.Conn, error) {
+// poolOf returns the dial function and the size of a pool. w is nil unless the pool is a consumer's.
+func poolOf(w *storeConns) (dial harnessdb.Dial, maxConns int) {
 	if w == nil {
-		return nil
+		return nil, 8
 	}
-	return w.dial
+	return w.dial, 1
 }
 
 // openPostgres opens the database at the address. A consumer gets one database/sql
 // connection and one pgx connection.
 func openPostgres(_ context.Context, address string, w *storeConns) (*database, error) {
-	config, err := pgx.ParseConfig(address)
+	dial, maxConns := poolOf(w)
+	config, err := harnessdb.PostgresConfig(address, dial)
 	if err != nil {
 		return nil, err
 	}
-	if dial := dialer(w); dial != nil {
-		config.DialFunc = dial
-	}
 	o := postgres.Options{IdleTimeout: idleTimeout}
-	db := stdlib.OpenDB(*config)
-	db.SetMaxOpenConns(1)
-	if w == nil {
-		db.SetMaxOpenConns(8)
-	}
+	db := harnessdb.OpenPostgres(config, maxConns)
 	s, err := postgres.NewSQL(db, o)
 	if err != nil {
 		return nil, errors.Join(err, db.Close())
@@ -118,23 +106,10 @@ func (r failedRow) Scan(...any) error { return r.err }
 
 // openMariaDB opens the database at the address.
 func openMariaDB(ctx context.Context, address string, w *storeConns) (*database, error) {
-	u, err := url.Parse(address)
+	dial, maxConns := poolOf(w)
+	db, err := harnessdb.OpenMariaDB(address, dial, maxConns)
 	if err != nil {
 		return nil, err
-	}
-	config, err := driver.ParseDSN(fmt.Sprintf("%s@tcp(%s)/%s?readTimeout=40s&writeTimeout=40s&timeout=10s", u.User.Username(), u.Host, strings.TrimPrefix(u.Path, "/")))
-	if err != nil {
-		return nil, err
-	}
-	config.Logger, config.DialFunc = &driver.NopLogger{}, dialer(w) // the driver also returns the errors that it logs
-	connector, err := driver.NewConnector(config)
-	if err != nil {
-		return nil, err
-	}
-	db := sql.OpenDB(connector)
-	db.SetMaxOpenConns(1)
-	if w == nil {
-		db.SetMaxOpenConns(8)
 	}
 	s, err := mysql.New(ctx, db, mysql.Options{IdleTimeout: idleTimeout})
 	if err != nil {

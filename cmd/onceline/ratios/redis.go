@@ -8,6 +8,7 @@ import (
 
 	"github.com/redis/rueidis"
 
+	"github.com/onceline/onceline/cmd/onceline/internal/harnessdb"
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/redis"
 	"github.com/onceline/onceline/localstack/servers"
@@ -47,11 +48,10 @@ func newRedisBench(ctx context.Context) (x *redisBench, err error) {
 			err = errors.Join(err, x.close())
 		}
 	}()
-	option, err := rueidis.ParseURL(x.server.URL())
+	option, err := harnessdb.RedisOptions(x.server.URL())
 	if err != nil {
 		return x, err
 	}
-	option.DisableCache, option.ForceSingleClient = true, true
 	proxied, err := rueidis.NewClient(option)
 	if err != nil {
 		return x, err

@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"net/url"
 	"strings"
 	"sync"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/redis/rueidis"
 
+	"github.com/onceline/onceline/cmd/onceline/internal/harnessdb"
 	"github.com/onceline/onceline/localstack/servers"
 )
 
@@ -177,19 +177,10 @@ func (c postgresClient) close(ctx context.Context) error { return c.Conn.Close(c
 type mariaDBClient struct{ *sql.DB }
 
 func openMariaDB(ctx context.Context, raw string) (databaseClient, error) {
-	u, err := url.Parse(raw)
+	db, err := harnessdb.OpenMariaDB(raw, nil, 1)
 	if err != nil {
 		return nil, err
 	}
-	c := mysql.NewConfig()
-	c.Net, c.Addr, c.User, c.DBName = "tcp", u.Host, u.User.Username(), strings.TrimPrefix(u.Path, "/")
-	c.Logger = &mysql.NopLogger{} // the driver also returns the errors that it logs
-	connector, err := mysql.NewConnector(c)
-	if err != nil {
-		return nil, err
-	}
-	db := sql.OpenDB(connector)
-	db.SetMaxOpenConns(1)
 	if err := db.PingContext(ctx); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
@@ -233,11 +224,11 @@ type redisClient struct{ rueidis.Client }
 const redisKey = "onceline:kept"
 
 func openRedis(ctx context.Context, raw string) (databaseClient, error) {
-	u, err := url.Parse(raw)
+	options, err := harnessdb.RedisOptions(raw)
 	if err != nil {
 		return nil, err
 	}
-	c, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{u.Host}, DisableCache: true, ForceSingleClient: true})
+	c, err := rueidis.NewClient(options)
 	if err != nil {
 		return nil, err
 	}

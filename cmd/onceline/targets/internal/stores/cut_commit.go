@@ -1,10 +1,13 @@
 package stores
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net"
 	"sync/atomic"
+
+	"github.com/onceline/onceline/cmd/onceline/internal/harnessdb"
 )
 
 // cutOnCommit is a database connection that can lose the response to a commit.
@@ -15,6 +18,18 @@ type cutOnCommit struct {
 	lose    *atomic.Bool
 	commits func(sent []byte) bool
 	cut     atomic.Bool
+}
+
+// dialCutOnCommit returns a function that opens a cutOnCommit.
+func dialCutOnCommit(lose *atomic.Bool, commits func(sent []byte) bool) harnessdb.Dial {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		var dialer net.Dialer
+		conn, err := dialer.DialContext(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
+		return &cutOnCommit{Conn: conn, lose: lose, commits: commits}, nil
+	}
 }
 
 func (c *cutOnCommit) Write(b []byte) (int, error) {

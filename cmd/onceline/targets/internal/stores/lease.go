@@ -11,6 +11,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/cmd/onceline/internal/harnessdb"
 	"github.com/onceline/onceline/conformance"
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/redis"
@@ -50,11 +51,16 @@ func OpenLease(ctx context.Context, address string, fenced bool) (conformance.Gu
 	if err != nil {
 		return nil, err
 	}
+	dial, err := harnessdb.RedisOptions(u.String())
+	if err != nil {
+		return nil, err
+	}
 	// Disable keep-alive pings and use a long timeout. Otherwise a consumer that
 	// was frozen for longer than the ping timeout would find its connection
 	// closed, and would not apply the effect that the probe tests for.
-	dial := rueidis.ClientOption{InitAddress: []string{u.Host}, DisableCache: true, ForceSingleClient: true,
-		ConnWriteTimeout: time.Minute, Dialer: net.Dialer{Timeout: 5 * time.Second, KeepAlive: -1}}
+	dial.ConnWriteTimeout = time.Minute
+	dial.Dialer = net.Dialer{Timeout: 5 * time.Second, KeepAlive: -1}
+
 	l := &lease{losingLease: &losingLease{}, prefix: name + ":", fenced: fenced}
 	if l.store, err = rueidis.NewClient(dial); err != nil {
 		return nil, err

@@ -3,15 +3,10 @@ package stores
 import (
 	"bytes"
 	"context"
-	"database/sql"
 	"errors"
-	"net"
-	"strings"
 	"sync/atomic"
-	"time"
 
-	driver "github.com/go-sql-driver/mysql"
-
+	"github.com/onceline/onceline/cmd/onceline/internal/harnessdb"
 	"github.com/onceline/onceline/conformance"
 	"github.com/onceline/onceline/dedup/mysql"
 )
@@ -50,25 +45,11 @@ func openMySQLStore(ctx context.Context, address string) (*database, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := driver.NewConfig()
-	c.Net, c.Addr, c.User, c.DBName = "tcp", u.Host, u.User.Username(), strings.TrimPrefix(u.Path, "/")
-	c.Timeout, c.ReadTimeout, c.WriteTimeout = 10*time.Second, 40*time.Second, 40*time.Second
-	c.Logger = &driver.NopLogger{} // its errors are returned as well
 	lose := new(atomic.Bool)
-	c.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
-		var d net.Dialer
-		conn, err := d.DialContext(ctx, network, addr)
-		if err != nil {
-			return nil, err
-		}
-		return &cutOnCommit{Conn: conn, lose: lose, commits: func(b []byte) bool { return bytes.HasSuffix(b, []byte("COMMIT")) }}, nil
-	}
-	connector, err := driver.NewConnector(c)
+	db, err := harnessdb.OpenMariaDB(u.String(), dialCutOnCommit(lose, mysqlCommits), 1)
 	if err != nil {
 		return nil, err
 	}
-	db := sql.OpenDB(connector)
-	db.SetMaxOpenConns(1)
 	store, err := mysql.New(ctx, db, mysql.Options{})
 	if err != nil {
 		return nil, errors.Join(err, db.Close())
@@ -79,3 +60,6 @@ func openMySQLStore(ctx context.Context, address string) (*database, error) {
 		call:   "INSERT INTO onceline_effect (store, id, called) VALUES ('" + name + "', ?, ?) ON DUPLICATE KEY UPDATE n = n",
 		count:  "SELECT count(*) FROM onceline_effect WHERE store = '" + name + "' AND id = ?"}, nil
 }
+
+// mysqlCommits reports whether the bytes sent to the server end in a commit.
+func mysqlCommits(b []byte) bool { return bytes.HasSuffix(b, []byte("COMMIT")) }

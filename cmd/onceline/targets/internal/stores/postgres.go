@@ -4,13 +4,10 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"net"
 	"sync"
 	"sync/atomic"
 
-	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/stdlib"
-
+	"github.com/onceline/onceline/cmd/onceline/internal/harnessdb"
 	"github.com/onceline/onceline/conformance"
 	"github.com/onceline/onceline/dedup/postgres"
 )
@@ -71,21 +68,12 @@ func connectPostgres(address string) (*database, string, error) {
 	if err != nil {
 		return nil, "", err
 	}
-	config, err := pgx.ParseConfig(u.String())
+	lose := new(atomic.Bool)
+	config, err := harnessdb.PostgresConfig(u.String(), dialCutOnCommit(lose, postgresCommits))
 	if err != nil {
 		return nil, "", err
 	}
-	lose := new(atomic.Bool)
-	dial := config.DialFunc
-	config.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
-		c, err := dial(ctx, network, addr)
-		if err != nil {
-			return nil, err
-		}
-		return &cutOnCommit{Conn: c, lose: lose, commits: postgresCommits}, nil
-	}
-	db := stdlib.OpenDB(*config)
-	db.SetMaxOpenConns(1)
+	db := harnessdb.OpenPostgres(config, 1)
 	store, err := postgres.NewSQL(db, postgres.Options{Schema: schema})
 	if err != nil {
 		return nil, "", errors.Join(err, db.Close())
