@@ -50,7 +50,8 @@ func TestRestoreRepairsEachLossUnderTraffic(t *testing.T) {
 					slots <- struct{}{}
 					defer func() { <-slots }()
 					t.Run(cell, func(t *testing.T) {
-						r := &lossRig{T: t, kind: kind}
+						// RabbitMQ would otherwise dead-letter the expired messages, and so lose none.
+						r := &lossRig{T: t, kind: kind, noDeadLetters: loss == "retention" && name == "rabbitmq"}
 						switch kind {
 						case "postgres":
 							r.server = postgres.Get(t, servertest.Postgres)
@@ -72,10 +73,11 @@ func TestRestoreRepairsEachLossUnderTraffic(t *testing.T) {
 // each key has four events.
 type lossRig struct {
 	*testing.T
-	kind     string
-	server   *servers.Database // nil for SQLite
-	emulator localstack.Emulator
-	broker   string
+	kind          string
+	server        *servers.Database // nil for SQLite
+	emulator      localstack.Emulator
+	broker        string
+	noDeadLetters bool // the group has no dead-letter topic in the broker
 
 	shop, billing     string // the databases' URLs
 	shopDB, billingDB *sql.DB
@@ -209,7 +211,12 @@ func (r *lossRig) startProducer() {
 func (r *lossRig) startConsumer() {
 	var current atomic.Pointer[service.Service]
 	r.stopConsumer = r.supervise(r.billing, func(_ context.Context, s *service.Service) func() {
-		service.NewTopic[int64](s, "orders", service.Ordered()).Handle("billing", func(ctx context.Context, tx *sql.Tx, e service.Event[int64]) error {
+		entities := service.Entities(func(e *broker.Entity) {
+			if r.noDeadLetters {
+				e.DeadLetter = ""
+			}
+		})
+		service.NewTopic[int64](s, "orders", service.Ordered(), entities).Handle("billing", func(ctx context.Context, tx *sql.Tx, e service.Event[int64]) error {
 			_, err := tx.ExecContext(ctx, fmt.Sprintf("INSERT INTO effects VALUES (%d, %d)", r.effects.Add(1), e.Value))
 			return err
 		})
