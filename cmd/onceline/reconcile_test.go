@@ -25,7 +25,7 @@ func TestReconcileReportsAndRestores(t *testing.T) {
 	ctx := t.Context()
 	shop, billing, other := filepath.Join(t.TempDir(), "shop.db"), filepath.Join(t.TempDir(), "billing.db"), filepath.Join(t.TempDir(), "other.db")
 	open := func(path string) *service.Service {
-		s, err := service.Open(ctx, service.Config{Database: "sqlite://" + path, Broker: "mem://", Store: dedup.OpenOptions{Window: time.Hour, NoMaintenance: true}})
+		s, err := service.Open(ctx, service.Config{Database: "sqlite://" + path, Broker: "mem://reconcile", Store: dedup.OpenOptions{Window: time.Hour, NoMaintenance: true}})
 		must(t, err)
 		t.Cleanup(func() { s.Close() })
 		return s
