@@ -86,7 +86,7 @@ func (g *group) addToEngine(s *Service) {
 		NoKeyOrder:    g.settings.noKeyOrder,
 		Workers:       g.settings.workers,
 		MaxConcurrent: g.settings.maxConcurrent,
-		RateLimit:     g.settings.rateLimit,
+		RateLimit:     g.settings.waitForRate(),
 		Took:          s.telemetry.stores.Took(dedupotel.Inbox, g.Consumer()),
 	}
 	if g.router.readsIDs() || g.router.readsKeys() {

@@ -26,12 +26,20 @@ type handlerSettings struct {
 type groupSettings struct {
 	workers       int // the default depends on groupCommit and maxConcurrent
 	maxConcurrent int
-	rateLimit     func(context.Context) error
+	rateLimit     *func(context.Context) error // a pointer, because the released type is comparable
 
 	groupCommit, holdKey, noKeyOrder, ignoreOtherTypes bool
 }
 
 var errTwoRateLimits = invalidf("RateLimit is given twice; it applies to the whole group, so give it once")
+
+// waitForRate returns the argument of RateLimit, or nil.
+func (s groupSettings) waitForRate() func(context.Context) error {
+	if s.rateLimit == nil {
+		return nil
+	}
+	return *s.rateLimit
+}
 
 // merged returns the settings of a group that also has a handler with the settings other.
 func (s groupSettings) merged(other groupSettings) (groupSettings, error) {
@@ -49,9 +57,7 @@ func (s groupSettings) merged(other groupSettings) (groupSettings, error) {
 
 	s.workers = cmp.Or(s.workers, other.workers)
 	s.maxConcurrent = cmp.Or(s.maxConcurrent, other.maxConcurrent)
-	if other.rateLimit != nil {
-		s.rateLimit = other.rateLimit
-	}
+	s.rateLimit = cmp.Or(s.rateLimit, other.rateLimit)
 	s.groupCommit = s.groupCommit || other.groupCommit
 	s.holdKey = s.holdKey || other.holdKey
 	s.noKeyOrder = s.noKeyOrder || other.noKeyOrder
@@ -155,6 +161,6 @@ func RateLimit(wait func(context.Context) error) HandlerOption {
 		case s.rateLimit != nil:
 			s.invalid = errTwoRateLimits
 		}
-		s.rateLimit = wait
+		s.rateLimit = &wait
 	}
 }
