@@ -94,9 +94,9 @@ func aliasesOf(k Key, consumer string) (aliases []alias) {
 		// Messages from the same or adjacent periods share one of these two IDs.
 		{id: o.PeriodID(0)},
 		{id: o.PeriodID(1)},
-		// Release 9cd24d7b checks the content. That must also do if the time is unknown.
+		// v0.3.0 checks the content. That must also do if the time is unknown.
 		{id: o.ContentID(), legacy: o.Period != 0},
-		// Release 2ab4381 and processes that set trust-dedup-id check only the bare dedup ID.
+		// v0.1.0 and processes that set trust-dedup-id check only the bare dedup ID.
 		{id: o.DedupID, legacy: true},
 	} {
 		k.ID = a.id

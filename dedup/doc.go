@@ -1,14 +1,20 @@
 // Package dedup makes the effects of at-least-once delivery happen exactly once.
 //
+// Most services should use package [github.com/onceline/onceline], which assembles these parts and
+// adds retries and dead letters.
+//
 // A consumer can crash between its effect and the ack, and the broker then redelivers the
 // message. An [Inbox] commits a marker of the message's ID in the effect's own transaction, and
 // skips the copies that find the marker:
 //
-//	inbox := dedup.New(store, "billing", dedup.Options{})
+//	inbox := dedup.New(store, "orders/billing", dedup.Options{})
 //	outcome, err := inbox.Once(ctx, dedup.KeyOf(&m), func(ctx context.Context, tx *sql.Tx) error {
 //		_, err := tx.ExecContext(ctx, "INSERT INTO invoices (order_id) VALUES (?)", order)
 //		return err
 //	})
+//
+// Name an inbox after its topic and group. If two topics share a name, a message is dropped as the
+// duplicate of the other topic's message with the same ID.
 //
 // Ack only if the outcome is [Applied] or [Duplicate]. [Handler] does that for [broker.Consume],
 // and [HandleBatch] for a batch. The ID must be the same on every copy; [JoinID] builds one. Markers

@@ -92,11 +92,12 @@ func init() { cobra.EnableCommandSorting = false }
 func newRoot() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "onceline",
-		Short: "Find out where exactly-once ends on your message broker",
-		Long: `Onceline injects faults into message brokers to find out where exactly-once ends.
+		Short: "Operate exactly-once services, and test what message brokers guarantee",
+		Long: `Onceline is a toolkit for exactly-once effects on six message brokers. This command operates
+the services that are built on it, runs local brokers, and finds out what a broker guarantees.
 
 A message takes three hops: producer to broker (1), broker to consumer (2), and consumer
-to effect, such as a database write (3). Start with "onceline verify".
+to effect, such as a database write (3). "onceline verify" shows where exactly-once ends.
 
 Durations are written like 500ms, 90s, 2h30m or 7d.
 
@@ -105,7 +106,8 @@ Exit codes:
   1   a check found a problem, or messages were left unprocessed
   2   a wrong command line; nothing was done
   3   no result: a broker, database or file was unavailable, or the run was interrupted`,
-		Example: `  onceline verify                 test all six brokers; nothing to install
+		Example: `  onceline find --id order-17     where an event is, in the database $ONCELINE_OUTBOX
+  onceline verify                 test all six brokers; nothing to install
   onceline explain kafka          one broker's guarantees, limits and pitfalls
   onceline diff kafka rabbitmq    what changes if you switch
   onceline up                     run local brokers for your own code`,

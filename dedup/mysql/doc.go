@@ -11,7 +11,7 @@
 //	err = store.Migrate(ctx) // creates or upgrades the tables
 //	err = store.Verify(ctx)  // checks settings and permissions
 //	defer dedup.StartMaintenance(dedup.MaintenanceOptions{}, store).Stop()
-//	inbox := dedup.New[*sql.Tx](store, "billing", dedup.Options{})
+//	inbox := dedup.New[*sql.Tx](store, "orders/billing", dedup.Options{})
 //
 // The driver is github.com/go-sql-driver/mysql. Set its readTimeout: without one, a commit on a
 // frozen server blocks for as long as the server does.

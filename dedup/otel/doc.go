@@ -2,7 +2,7 @@
 //
 //	t, err := otel.New()
 //	defer t.Close()
-//	inbox := dedup.New(store, "billing", dedup.Options{Took: t.Took(otel.Inbox, "billing")})
+//	inbox := dedup.New(store, "orders/billing", dedup.Options{Took: t.Took(otel.Inbox, "orders/billing")})
 //	defer t.Inbox(inbox)()
 //
 //	relay := dedup.NewRelay(store, "orders", pub, dedup.RelayOptions{Published: t.Published("orders")})

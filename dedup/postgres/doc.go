@@ -8,7 +8,7 @@
 //	err = store.Migrate(ctx) // creates or upgrades the tables
 //	err = store.Verify(ctx)  // checks settings and permissions
 //	defer dedup.StartMaintenance(dedup.MaintenanceOptions{}, store).Stop()
-//	inbox := dedup.New[pgx.Tx](store, "billing", dedup.Options{})
+//	inbox := dedup.New[pgx.Tx](store, "orders/billing", dedup.Options{})
 //
 // [NewSQL] takes a *sql.DB instead. [OncePipelined] applies a batch with few round trips,
 // [Listener] wakes a relay in another process, and [Migrations] has the SQL for a migration tool.

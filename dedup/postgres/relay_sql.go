@@ -56,7 +56,7 @@ const (
 	beforeAsideText = inLaneText + " AND coalesce(o.due, o.attempts) BETWEEN 1 AND least({now}, " + asideText + " - 1) ORDER BY coalesce(o.due, o.attempts)"
 	afterAsideText  = inLaneText + " AND coalesce(o.due, o.attempts) BETWEEN " + asideText + " + 1 AND {now} ORDER BY coalesce(o.due, o.attempts)"
 	// asideText is the due time of a row that is set aside. It is above any number of attempts. It
-	// can't be negative, because release 9cd24d7b would never read the row.
+	// can't be negative, because v0.3.0 would never read the row.
 	asideText = "2147483648"
 
 	// unblockedText is a condition that is true if no earlier row with the same key as row

@@ -3,7 +3,7 @@
 //
 //	client, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{"127.0.0.1:6379"}, DisableCache: true})
 //	store, err := redis.New(ctx, client, redis.Options{})
-//	lease := dedup.NewLease(store, "billing", dedup.LeaseOptions{})
+//	lease := dedup.NewLease(store, "orders/billing", dedup.LeaseOptions{})
 //
 // Redis can lose acknowledged writes in a crash or a failover, and a finished message is then
 // applied again. [New] refuses a server that evicts keys.

@@ -6,7 +6,7 @@
 //
 //	store, err := sqlite.Open(ctx, "orders.db", sqlite.Options{}) // creates or upgrades the tables
 //	defer dedup.StartMaintenance(dedup.MaintenanceOptions{}, store).Stop()
-//	inbox := dedup.New(store, "billing", dedup.Options{})
+//	inbox := dedup.New(store, "orders/billing", dedup.Options{})
 //
 // Use [Store.DB] for your own tables, but inside an effect only the transaction that it is given.
 //

@@ -52,7 +52,7 @@ func TestServe(t *testing.T) {
 	transport := &http.Transport{}
 	defer transport.CloseIdleConnections()
 	client := &http.Client{Transport: transport}
-	caught, applied, twice, sent := "duplicates_caught_total", `onceline_dedup_messages_total{onceline_consumer="billing",onceline_guard="inbox",onceline_outcome="applied"`, "duplicate_processing_total", "onceline_relay_messages_total"
+	caught, applied, twice, sent := "duplicates_caught_total", `onceline_dedup_messages_total{onceline_consumer="orders/billing",onceline_guard="inbox",onceline_outcome="applied"`, "duplicate_processing_total", "onceline_relay_messages_total"
 	for end := time.Now().Add(30 * time.Second); ; time.Sleep(20 * time.Millisecond) {
 		got := scrape(t, client, "http://"+l.Addr().String()+"/metrics", caught, applied, twice, sent)
 		if _, there := got[twice]; !there || got[twice] != 0 {

@@ -76,11 +76,11 @@ func open(ctx context.Context, db string) (s *service, err error) {
 	}); err != nil {
 		return s, err
 	}
-	s.inbox = dedup.New(s.store, "billing", dedup.Options{Took: t.Took(dedupotel.Inbox, "billing")})
+	s.inbox = dedup.New(s.store, "orders/billing", dedup.Options{Took: t.Took(dedupotel.Inbox, "orders/billing")})
 	if s.calls, err = dedup.NewCalls(s.store, "mail", dedup.CallOptions{Took: t.Took(dedupotel.Calls, "mail")}); err != nil {
 		return s, err
 	}
-	s.watch(t.Inbox(s.inbox), t.Calls(s.calls), t.Outbox(topic, s.store), t.DuplicatesApplied("billing", s.bookedTwice))
+	s.watch(t.Inbox(s.inbox), t.Calls(s.calls), t.Outbox(topic, s.store), t.DuplicatesApplied("orders/billing", s.bookedTwice))
 
 	// Start an in-memory broker.
 	s.broker = memory.New()

@@ -13,7 +13,7 @@ import (
 	"github.com/onceline/onceline/adapters/memory"
 	"github.com/onceline/onceline/dedup"
 	_ "github.com/onceline/onceline/dedup/sqlite"
-	onceline "github.com/onceline/onceline/integrations/watermill"
+	oncelinewm "github.com/onceline/onceline/integrations/watermill"
 )
 
 // This example runs a Watermill router with the Inbox middleware. An order that is published
@@ -33,19 +33,19 @@ func Example() {
 	router, err := message.NewRouter(message.RouterConfig{}, watermill.NopLogger{})
 	check(err)
 
-	publisher := onceline.NewPublisher(conn, onceline.PublisherConfig{})
-	subscriber, err := onceline.NewSubscriber(conn, onceline.SubscriberConfig{Group: "billing"})
+	publisher := oncelinewm.NewPublisher(conn, oncelinewm.PublisherConfig{})
+	subscriber, err := oncelinewm.NewSubscriber(conn, oncelinewm.SubscriberConfig{Group: "billing"})
 	check(err)
 	check(subscriber.SubscribeInitialize("orders")) // creates the topic and the group
 	defer publisher.Close()
 
 	bill := func(msg *message.Message) error {
-		tx := onceline.Tx[*sql.Tx](msg.Context())
+		tx := oncelinewm.Tx[*sql.Tx](msg.Context())
 		_, err := tx.ExecContext(msg.Context(), "INSERT INTO invoices (order_id) VALUES (?)", msg.UUID)
 		return err
 	}
 	handler := router.AddConsumerHandler("billing", "orders", subscriber, bill)
-	handler.AddMiddleware(onceline.Inbox(dedup.New(db, "orders/billing", dedup.Options{})))
+	handler.AddMiddleware(oncelinewm.Inbox(dedup.New(db, "orders/billing", dedup.Options{})))
 
 	// The subscriber delivers the next message only after an ack. So both copies of the order
 	// have been handled when the last message arrives.

@@ -14,11 +14,11 @@ const escapedPrefix = "onceline_native-"
 // work with the relays of older releases.
 //
 // Only native headers are affected. Their names start with broker.NativePrefix, and they carry
-// a property of one broker. A relay of the first release (2ab4381) refuses to send a row that
+// a property of one broker. A relay of v0.1.0 refuses to send a row that
 // has such a header, so a native header that is only informational is renamed.
 //
-// A header that sets a broker property keeps its name, because a relay of the second release
-// (911a1bf) needs that name to set the property.
+// A header that sets a broker property keeps its name, because a relay of v0.2.0
+// needs that name to set the property.
 func EscapeName(hs broker.Headers, name string) string {
 	property, native := strings.CutPrefix(name, broker.NativePrefix)
 	if !native || !isInformational(hs, name, property) {

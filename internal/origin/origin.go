@@ -18,12 +18,12 @@ import (
 )
 
 // Header is the name of the header that carries an Origin, as "IDHASH:CONTENT:DEDUPID". Its
-// name starts with broker.NativePrefix because release 911a1bf refuses to publish any other
+// name starts with broker.NativePrefix because v0.2.0 refuses to publish any other
 // reserved name that it doesn't know.
 const Header = broker.NativePrefix + "origin"
 
 // TimeHeader accompanies Header. It has the time at which the broker stored the message, in
-// milliseconds since 1970. It is a separate header, because release 9cd24d7b would read another
+// milliseconds since 1970. It is a separate header, because v0.3.0 would read another
 // field of Header as part of the content or the dedup ID.
 const TimeHeader = Header + "-time"
 
@@ -49,7 +49,7 @@ type Origin struct {
 	// with the same body.
 	Content string
 	// Period is the number of the period in which the broker stored the message, counted from
-	// 1970. It is zero if the time is unknown, as in a message that release 9cd24d7b forwarded.
+	// 1970. It is zero if the time is unknown, as in a message that v0.3.0 forwarded.
 	Period int64
 }
 
