@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/onceline/onceline/conformance"
 	"github.com/onceline/onceline/conformance/report"
 )
 
@@ -24,13 +23,13 @@ type page struct {
 
 var made = []page{
 	{"README.md", "<!-- summary: go run ./.ci/check -local -write -->\n", "<!-- end of summary -->", summary, sameAnswers},
-	{"docs/evidence/matrix.md", "<!-- matrix: go run ./.ci/check -local -write -->\n", "<!-- end of matrix -->", matrix, sameAnswers},
+	{"docs/evidence/matrix.md", "<!-- matrix: go run ./.ci/check -local -write -->\n", "<!-- end of matrix -->", matrix, sameMatrix},
 	{"docs/evidence/divergence.md", "<!-- ledger: go run ./.ci/check -local -write -->\n", "<!-- end of ledger -->", ledger, sameLedger},
 	{"docs/evidence/coverage.md", "<!-- unanswered: go run ./.ci/check -local -write -->\n", "<!-- end of unanswered -->", unanswered, sameUnanswered},
 	{"docs/evidence/coverage.md", "<!-- claims: go run ./.ci/check -local -write -->\n", "<!-- end of claims -->", comparisonTable, sameCounted},
 }
 
-// sameAnswers compares two matrices. A cell that was not verifiable (?) matches any answer.
+// sameAnswers compares two tables. A cell that was not verifiable (?) matches any answer.
 func sameAnswers(a, b string) bool {
 	x, y := strings.Split(a, "|"), strings.Split(b, "|")
 	return slices.EqualFunc(x, y, func(a, b string) bool {
@@ -89,28 +88,19 @@ func summary(r *report.Report) (string, error) {
 // compared claims, and the observations.
 var ofOneRun = regexp.MustCompile(`(?m)^## Compared\n\n(\|.*\n)+\n|^  - seen .*\n`)
 
-// ledger renders each difference with its answers and its reason.
+// declaredReason matches the explanation of a difference that an adapter declares: for a release, for a
+// configuration, or because it causes the difference. The boundary pages have the same note.
+var declaredReason = regexp.MustCompile(`(?m)^  - trust: (both|the measurement, for this adapter only).*\n(  - why: .*\n)?`)
+
+// ledger renders each difference with its answers. It adds the reason unless a boundary page has it.
 func ledger(r *report.Report) (string, error) {
 	var b bytes.Buffer
 	err := report.WriteLedger(&b, r)
-	return "\n" + ofOneRun.ReplaceAllString(b.String(), ""), err
+	text := ofOneRun.ReplaceAllString(b.String(), "")
+	return "\n" + declaredReason.ReplaceAllString(text, ""), err
 }
 
 func sameLedger(a, b string) bool { return a == b }
-
-// columns is the number of targets per table, so that a table fits on a page.
-const columns = 7
-
-// matrix renders the answers of the embedded targets. If the vendor's server was tested in the
-// same configuration, its answers are shown instead. The result has nothing that varies between
-// runs.
-func matrix(r *report.Report) (string, error) {
-	var tables []string
-	for some := range slices.Chunk(embedded(r), columns) {
-		tables = append(tables, table(r, some))
-	}
-	return strings.Join(tables, "\n"), nil
-}
 
 // embedded returns the in-process targets, without their variants.
 func embedded(r *report.Report) []report.Target {
@@ -129,31 +119,6 @@ func measured(r *report.Report, t report.Target) (report.Target, bool) {
 	return r.Targets[i], true
 }
 
-func table(r *report.Report, ts []report.Target) string {
-	var b strings.Builder
-	b.WriteString("| |")
-	for _, t := range ts {
-		fmt.Fprintf(&b, " %s |", t.Name)
-	}
-	b.WriteString("\n|---|" + strings.Repeat("---|", len(ts)) + "\n| *basis* |")
-	for _, t := range ts {
-		basis := "*modelled*"
-		if real, ok := measured(r, t); ok {
-			basis = "**measured**, " + release(real)
-		}
-		fmt.Fprintf(&b, " %s |", basis)
-	}
-	b.WriteByte('\n')
-	for i, c := range conformance.Claims() {
-		fmt.Fprintf(&b, "| `%s` |", c.ID)
-		for _, t := range ts {
-			fmt.Fprintf(&b, " %s |", cell(r, t, i))
-		}
-		b.WriteByte('\n')
-	}
-	return b.String()
-}
-
 // release returns the version of t's broker.
 func release(t report.Target) string {
 	for _, name := range []string{t.Broker, t.Broker + "-server"} {
@@ -162,34 +127,6 @@ func release(t report.Target) string {
 		}
 	}
 	return "of unknown version"
-}
-
-func cell(r *report.Report, t report.Target, claim int) string {
-	modelled := shown(t.Findings[claim])
-	real, ok := measured(r, t)
-	if !ok {
-		return modelled
-	}
-	answer := shown(real.Findings[claim])
-	if answer == "n/a" {
-		return answer
-	}
-	if answer == "?" {
-		for _, o := range r.Targets { // a cluster can answer claims that a single node can't
-			if modelled == "?" && o.Like == t.Name && o.Real && len(o.Findings) > claim && o.Findings[claim].Verdict == report.Equal {
-				who := o.Name
-				if release(o) != release(real) {
-					who += ", " + release(o)
-				}
-				return fmt.Sprintf("**%s** (%s)", shown(o.Findings[claim]), who)
-			}
-		}
-		return modelled
-	}
-	if answer != modelled {
-		return fmt.Sprintf("**%s** (modelled: %s)", answer, modelled)
-	}
-	return "**" + answer + "**"
 }
 
 func shown(f report.Finding) string {

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/onceline/onceline/cmd/onceline/internal/cli"
 	"github.com/onceline/onceline/cmd/onceline/internal/explain"
@@ -61,38 +62,82 @@ func writeReference(dir, evidence string, check bool) error {
 
 // cliPage returns the reference page with the help of every command.
 func cliPage(root *cobra.Command) string {
+	commands := visibleCommands(root)
+	shared := sharedFlags(commands)
 	var index, sections strings.Builder
-	var add func(c *cobra.Command)
-	add = func(c *cobra.Command) {
+	for _, c := range commands {
 		name := c.CommandPath()
 		if !c.Runnable() {
 			name = "onceline help " + c.Name()
 		}
 		fmt.Fprintf(&index, "| [`%s`](#%s) | %s |\n", name, strings.ReplaceAll(name, " ", "-"), c.Short)
-		fmt.Fprintf(&sections, "\n## %s\n\n```text\n%s\n\n%s\n```\n", name, cmp.Or(c.Long, c.Short), cliUsage(c))
-		for _, sub := range c.Commands() {
-			if !sub.Hidden {
-				add(sub)
-			}
+		fmt.Fprintf(&sections, "\n## %s\n\n```text\n%s\n\n%s\n```\n", name, cmp.Or(c.Long, c.Short), cliUsage(c, shared))
+	}
+
+	return explain.Generated + "# Command line\n\nThis page has the text of `onceline help COMMAND`. The [shared flags](#shared-flags) are described once, at its end.\n\n| command | purpose |\n|---|---|\n" +
+		index.String() + strings.ReplaceAll(sections.String(), "\n\n\n```", "\n```") +
+		"\n## Shared flags\n\n```text\n" + shared.FlagUsages() + "```\n"
+}
+
+// visibleCommands returns c and the commands below it, in the order of the help.
+func visibleCommands(c *cobra.Command) []*cobra.Command {
+	commands := []*cobra.Command{c}
+	for _, sub := range c.Commands() {
+		if !sub.Hidden {
+			commands = append(commands, visibleCommands(sub)...)
 		}
 	}
-	add(root)
-	return explain.Generated + "# Command line\n\nThis page has the same text as `onceline help COMMAND`.\n\n| command | purpose |\n|---|---|\n" +
-		index.String() + strings.ReplaceAll(sections.String(), "\n\n\n```", "\n```")
+	return commands
+}
+
+// sharedFlags returns the flags that three or more commands describe in the same way. If a name has
+// several such descriptions, it returns the one that is first to reach three commands.
+func sharedFlags(commands []*cobra.Command) *pflag.FlagSet {
+	shared := pflag.NewFlagSet("", pflag.ContinueOnError)
+	uses := map[string]int{}
+	for _, c := range commands {
+		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
+			help := flagHelp(f)
+			uses[help]++
+			if uses[help] == 3 && !f.Hidden && shared.Lookup(f.Name) == nil {
+				shared.AddFlag(f)
+			}
+		})
+	}
+	return shared
+}
+
+func flagHelp(f *pflag.Flag) string {
+	alone := pflag.NewFlagSet("", pflag.ContinueOnError)
+	alone.AddFlag(f)
+	return alone.FlagUsages()
 }
 
 // cliUsage is a command's usage line, examples and flags; empty for a help topic.
-func cliUsage(c *cobra.Command) string {
+func cliUsage(c *cobra.Command, shared *pflag.FlagSet) string {
 	if !c.Runnable() {
 		return ""
 	}
-	flags := c.LocalFlags().FlagUsages()
+
+	own := pflag.NewFlagSet("", pflag.ContinueOnError)
+	var sharedNames []string
+	c.LocalFlags().VisitAll(func(f *pflag.Flag) {
+		if s := shared.Lookup(f.Name); s != nil && flagHelp(s) == flagHelp(f) {
+			sharedNames = append(sharedNames, "--"+f.Name)
+		} else {
+			own.AddFlag(f)
+		}
+	})
+
 	usage := "Usage:\n  " + c.UseLine()
 	if c.Example != "" {
 		usage += "\n\nExamples:\n" + c.Example
 	}
-	if flags != "" {
-		usage += "\n\nFlags:\n" + strings.TrimRight(flags, "\n")
+	if own.HasAvailableFlags() {
+		usage += "\n\nFlags:\n" + strings.TrimRight(own.FlagUsages(), "\n")
+	}
+	if sharedNames != nil {
+		usage += "\n\nShared flags: " + strings.Join(sharedNames, ", ")
 	}
 	return usage
 }

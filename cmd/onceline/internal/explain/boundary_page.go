@@ -12,36 +12,53 @@ import (
 	"github.com/onceline/onceline/conformance"
 )
 
-// commonBoundary returns the entries whose answers and advice are the same in all modes, each with
-// the facts of every mode.
+// commonBoundary returns the entries that most modes share, each with the facts of those modes. An
+// entry without advice must be that of all modes, because it takes little room on a broker's page.
 func commonBoundary(modes []conformance.Target) boundary.Boundary {
-	common := maps.Clone(modes[0].Boundary.Entries)
-	for _, t := range modes {
-		for c, e := range common {
-			other := t.Boundary.Entries[c]
-			e.Sources = slices.Compact(slices.Sorted(slices.Values(slices.Concat(e.Sources, other.Sources))))
-			common[c] = e
-			if answerCell(e) != answerCell(other) || e.Note != other.Note {
-				delete(common, c)
+	common := map[boundary.Claim]boundary.Entry{}
+	for _, c := range conformance.Claims() {
+		for _, t := range modes {
+			e, isDeclared := t.Boundary.Entries[c.ID]
+			var facts []string
+			agreeing := 0
+			for _, other := range modes {
+				if o := other.Boundary.Entries[c.ID]; sameAnswerAndAdvice(e, o) {
+					facts = append(facts, o.Sources...)
+					agreeing++
+				}
+			}
+
+			if isDeclared && (agreeing == len(modes) || e.Note != "" && 2*agreeing > len(modes)) {
+				slices.Sort(facts)
+				e.Sources = slices.Compact(facts)
+				common[c.ID] = e
 			}
 		}
 	}
 	return boundary.Boundary{Entries: common}
 }
 
-// boundaryPage returns the page of one broker, without the claims of common. It lists the first
-// mode in full. For each other mode, it lists only the rows that differ from the most similar
-// mode above it.
+func sameAnswerAndAdvice(a, b boundary.Entry) bool {
+	return answerCell(a) == answerCell(b) && a.Note == b.Note
+}
+
+// boundaryPage returns the page of one broker. For the first mode, it lists the rows that differ from
+// common. For each other mode, it lists only those that differ from the most similar mode above it.
 func boundaryPage(product string, modes []conformance.Target, common boundary.Boundary) string {
 	modes = slices.Clone(modes)
 	for i, t := range modes {
 		modes[i].Boundary.Entries = maps.Clone(t.Boundary.Entries)
-		maps.Copy(modes[i].Boundary.Entries, common.Entries)
+		for c, e := range common.Entries {
+			if sameAnswerAndAdvice(e, t.Boundary.Entries[c]) {
+				modes[i].Boundary.Entries[c] = e
+			}
+		}
 	}
+
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s# Where exactly-once ends: %s\n\nEach table gives the adapter's declared answer to a [claim](../claims.md), the vendor's answer if it differs, other answers that the vendor allows, advice, and the supporting [facts](../facts.md). The answers that [all brokers share](common.md) are not repeated. `onceline explain %[2]s` prints a summary, and `onceline verify --broker %[2]s` tests the answers. Known differences are in [divergence.md](../divergence.md).\n", Generated, product)
+	fmt.Fprintf(&b, "%s# Where exactly-once ends: %s\n\nEach table gives the adapter's declared answer to a [claim](../claims.md), the vendor's answer if it differs, other answers that the vendor allows, advice, and the supporting [facts](../facts.md). A claim that is not listed has [the usual answer](common.md). `onceline explain %[2]s` prints a summary, and `onceline verify --broker %[2]s` tests the answers. Known differences are in [divergence.md](../divergence.md).\n", Generated, product)
 	if len(modes) > 1 {
-		fmt.Fprintf(&b, "\nThe first mode has every row. The other modes have only the rows that differ. `onceline explain %s --all` prints every answer of one mode.\n", modes[len(modes)-1].Name)
+		fmt.Fprintf(&b, "\n`onceline explain %s --all` prints every answer of one mode.\n", modes[len(modes)-1].Name)
 	}
 	firstHeading := map[string]string{} // by the tables of an earlier release
 	for i, t := range modes {
@@ -73,17 +90,16 @@ func boundaryPage(product string, modes []conformance.Target, common boundary.Bo
 }
 
 // tables returns the tables of the claims and limits in which b differs from base, in the
-// catalogue's order. Consecutive claims with equal cells share a row. An empty table is omitted.
+// catalogue's order. Claims with equal cells share a row. An empty table is omitted.
 func tables(b, base boundary.Boundary) string {
-	var claims, limits, previous string
+	var claims, limits string
 	for _, c := range conformance.Claims() {
-		switch cells := claimCells(b.Entries[c.ID]); cells {
-		case claimCells(base.Entries[c.ID]):
-		case previous:
-			claims = strings.TrimSuffix(claims, cells) + fmt.Sprintf(", `%s`%s", c.ID, cells)
+		switch cells := claimCells(b.Entries[c.ID]); {
+		case cells == claimCells(base.Entries[c.ID]):
+		case strings.Contains(claims, "`"+cells):
+			claims = strings.Replace(claims, "`"+cells, fmt.Sprintf("`, `%s`%s", c.ID, cells), 1)
 		default:
 			claims += fmt.Sprintf("| `%s`%s", c.ID, cells)
-			previous = cells
 		}
 	}
 	for _, n := range boundary.LimitNames() {

@@ -71,3 +71,23 @@ func TestBoundaryPageStatesSharedAnswersOnce(t *testing.T) {
 		t.Errorf("the broker's page:\n%s", got)
 	}
 }
+
+func TestBoundaryPageListsAnAnswerThatDiffersFromTheUsualOne(t *testing.T) {
+	t.Parallel()
+	mode := func(answer boundary.Answer, fact string) conformance.Target {
+		return conformance.Target{Boundary: boundary.Boundary{Entries: map[boundary.Claim]boundary.Entry{
+			boundary.PublishAckDurable: {Declared: answer, Note: "Advice.", Sources: []string{fact}},
+		}}}
+	}
+	modes := []conformance.Target{mode("lost", "A"), mode("kept", "B"), mode("kept", "C")}
+	common := commonBoundary(modes)
+	if got := tables(common, boundary.Boundary{}); !strings.HasSuffix(got, "---|\n| `publish.ack.durable` | kept | Advice. B, C |\n") {
+		t.Errorf("common rows:%s", got)
+	}
+	if got := boundaryPage("broker", modes[:1], common); !strings.HasSuffix(got, "| lost | Advice. A |\n") {
+		t.Errorf("the page of the broker that differs:\n%s", got)
+	}
+	if got := boundaryPage("broker", modes[1:2], common); strings.Contains(got, "Advice.") {
+		t.Errorf("the page of a broker that agrees:\n%s", got)
+	}
+}

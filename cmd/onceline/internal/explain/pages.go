@@ -3,7 +3,9 @@ package explain
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/onceline/onceline/broker/boundary"
@@ -28,8 +30,14 @@ func Pages() map[string]string {
 			modes[t.Broker] = append(modes[t.Broker], t)
 		}
 	}
-	common := commonBoundary(targets.Declared())
-	pages[filepath.Join("boundaries", "common.md")] = Generated + "# Answers that all brokers share\n\nThese [claims](../claims.md) have the same answer and advice in every broker mode. Each row cites the [facts](../facts.md) of all brokers.\n" + tables(common, boundary.Boundary{})
+	delete(modes, "memory") // no vendor's broker; "onceline explain memory --all" prints its answers
+
+	var vendorModes []conformance.Target
+	for _, product := range slices.Sorted(maps.Keys(modes)) {
+		vendorModes = append(vendorModes, modes[product]...)
+	}
+	common := commonBoundary(vendorModes)
+	pages[filepath.Join("boundaries", "common.md")] = Generated + "# The usual answers\n\nThese answers to the [claims](../claims.md) apply to each broker whose own page doesn't list the claim. Each row cites the [facts](../facts.md) of those brokers.\n" + tables(common, boundary.Boundary{})
 	for product, ts := range modes {
 		pages[filepath.Join("boundaries", product+".md")] = boundaryPage(product, ts, common)
 	}
@@ -40,36 +48,43 @@ func claimsPage() string {
 	var b bytes.Buffer
 	b.WriteString(Generated + "# Claims\n\nA claim is one question that `onceline verify` tests on every broker. Its possible answers are listed from weakest to strongest. The [boundary pages](../README.md#evidence) give each adapter's declared answers.\n")
 	hop := 0
+	previous := ""
 	for _, c := range conformance.Claims() {
 		if c.Hop != hop {
 			hop = c.Hop
 			fmt.Fprintf(&b, "\n## Hop %d, %s\n\n| claim | question | answers | why it matters |\n|---|---|---|---|\n", hop, HopNames[hop])
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", c.ID, InCell(c.Question), cli.Join(c.Answers), InCell(c.Meaning))
+		meaning := c.Meaning
+		if meaning == previous {
+			meaning = "As above."
+		}
+		previous = c.Meaning
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", c.ID, InCell(c.Question), cli.Join(c.Answers), InCell(meaning))
 	}
 	return b.String()
 }
 
-// mutantsPage lists the mutants, in one table per target.
+// mutantsPage lists the mutants by the claim that detects them.
 func mutantsPage() string {
-	var b bytes.Buffer
-	broken := targets.Mutants()
+	detected := map[boundary.Claim][]string{}
 	n := 0
-	for _, t := range broken {
-		n += len(t.Mutants)
-	}
-	fmt.Fprintf(&b, `%s# Mutants
-
-A mutant is an adapter with one deliberate, realistic bug. The suite must detect (kill) it. This page lists all %d mutants, each with the [claim](claims.md) that detects it and the answer observed. `+"`onceline mutants`"+` runs them and fails if any survives.
-`, Generated, n)
-	for _, t := range broken {
-		what := fmt.Sprintf("Bugs specific to the %s adapter. They run on this embedded target.", t.Broker)
-		if t.Broker == "memory" {
-			what = "Bugs that any adapter could have. They run on the in-memory broker, and on your own adapter with `conformance.RunMutants`."
-		}
-		fmt.Fprintf(&b, "\n## %s\n\n%s\n\n| mutant | layer | bug | killed by | observed |\n|---|---|---|---|---|\n", t.Name, what)
+	for _, t := range targets.Mutants() {
 		for _, m := range t.Mutants {
-			fmt.Fprintf(&b, "| `%s` | %s | %s | `%s` | %s |\n", m.Name, m.Layer, InCell(m.Does), m.Claim, m.Answer)
+			name := "`" + m.Name + "`"
+			if t.Broker != "memory" {
+				name += " (" + t.Name + ")"
+			}
+			detected[m.Claim] = append(detected[m.Claim], name)
+			n++
+		}
+	}
+
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s# Mutants\n\nA mutant is an adapter with one deliberate, realistic bug, which a [claim](claims.md) must detect. `onceline mutants` runs all %d, and fails if any survives. `onceline mutants --list` describes each bug, and the answer that reveals it.\n\n", Generated, n)
+	b.WriteString("A mutant that names no target is a bug that any adapter could have. It runs on the in-memory broker, and on your own adapter with `conformance.RunMutants`.\n\n| claim | detects |\n|---|---|\n")
+	for _, c := range conformance.Claims() {
+		if names := detected[c.ID]; names != nil {
+			fmt.Fprintf(&b, "| `%s` | %s |\n", c.ID, strings.Join(names, ", "))
 		}
 	}
 	return b.String()
