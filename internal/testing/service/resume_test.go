@@ -189,6 +189,7 @@ func TestConsolePausesAndResumes(t *testing.T) {
 
 		y.config.ConsoleChanges = true
 		admin := y.open().Admin()
+		time.Sleep(500 * time.Millisecond) // between two heartbeats
 		y.visit(admin, "GET", "/pauses", 200, `<option value="orders/billing">Group billing of orders`)
 		y.visit(admin, "POST", "/pauses?action=pause&target=orders/biling", 404, "its groups are billing")
 		y.visit(admin, "POST", "/pauses?action=pause&target=/billing", 404, "no service has declared")
