@@ -92,12 +92,16 @@ var ofOneRun = regexp.MustCompile(`(?m)^## Compared\n\n(\|.*\n)+\n|^  - seen .*\
 // configuration, or because it causes the difference. The boundary pages have the same note.
 var declaredReason = regexp.MustCompile(`(?m)^  - trust: (both|the measurement, for this adapter only).*\n(  - why: .*\n)?`)
 
+// trustOurs matches the usual verdict on a third-party emulator, which the page's introduction states.
+var trustOurs = regexp.MustCompile(`(?m)^  - trust: ours, .*\n`)
+
 // ledger renders each difference with its answers. It adds the reason unless a boundary page has it.
 func ledger(r *report.Report) (string, error) {
 	var b bytes.Buffer
 	err := report.WriteLedger(&b, r)
 	text := ofOneRun.ReplaceAllString(b.String(), "")
-	return "\n" + declaredReason.ReplaceAllString(text, ""), err
+	text = declaredReason.ReplaceAllString(text, "")
+	return "\n" + trustOurs.ReplaceAllString(text, ""), err
 }
 
 func sameLedger(a, b string) bool { return a == b }

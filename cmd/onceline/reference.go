@@ -70,7 +70,9 @@ func cliPage(root *cobra.Command) string {
 		if !c.Runnable() {
 			name = "onceline help " + c.Name()
 		}
-		fmt.Fprintf(&index, "| [`%s`](#%s) | %s |\n", name, strings.ReplaceAll(name, " ", "-"), c.Short)
+		if c.Parent() == root {
+			fmt.Fprintf(&index, "| [`%s`](#%s) | %s |\n", c.Name(), strings.ReplaceAll(name, " ", "-"), c.Short)
+		}
 		fmt.Fprintf(&sections, "\n## %s\n\n```text\n%s\n\n%s\n```\n", name, cmp.Or(c.Long, c.Short), cliUsage(c, shared))
 	}
 
