@@ -16,7 +16,7 @@ type EventState string
 const (
 	// StateOutbox means that the event is committed, and the broker has not confirmed it.
 	StateOutbox EventState = "outbox"
-	// StateSent means that the event has left the outbox. Only a topic with Keep remembers that.
+	// StateSent means that the event has left the outbox. Only a topic with [Keep] remembers that.
 	StateSent EventState = "sent"
 	// StateRetrying means that the group has stored the event. It waits for an attempt, or is in one.
 	StateRetrying EventState = "retrying"

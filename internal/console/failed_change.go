@@ -134,7 +134,9 @@ func (p *failedPage) changeDeadLetters(ctx context.Context, f failed.Filter, pro
 
 func (c *Console) applyToFailed(ctx context.Context, p *failedPage, f failed.Filter, j *job, progress func(int64)) jobResult {
 	defer c.failedCounts.expire()
-	change, action, others := p.changeDeadLetters, p.Action.Name, "Another user has retried or deleted the others."
+	change := p.changeDeadLetters
+	action := p.Action.Name
+	others := "Another user has retried or deleted the others."
 	if p.Waiting {
 		change = c.waitingChange(p)
 		action += " of waiting messages"

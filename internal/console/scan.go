@@ -73,8 +73,8 @@ type message struct {
 	Headers                 broker.Headers
 	MoreHeaders             int
 	Body                    body
-	URL                     string    // the message's own page, if it has one
-	Progress                *progress // nil unless the message is waiting in the database
+	URL                     string           // the message's own page, if it has one
+	Progress                *messageProgress // nil unless the message is waiting in the database
 
 	// destination is the exact source topic, which SourceTopic may show in part.
 	destination string

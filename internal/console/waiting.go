@@ -10,16 +10,16 @@ import (
 
 const waitingTitle = "Waiting"
 
-// progress describes how a stored message waits.
-type progress struct {
+// messageProgress describes how a stored message waits.
+type messageProgress struct {
 	Summary     string
 	Due         time.Time
 	WaitsFor    string
 	WaitsForURL string
 }
 
-func (c *Console) describeProgress(r *request, d failed.DeadLetter) *progress {
-	p := &progress{Due: d.Due, WaitsFor: c.sanitizeLine(d.WaitsFor, maxName), WaitsForURL: c.linkToID(r, "find", d.WaitsFor)}
+func (c *Console) describeProgress(r *request, d failed.DeadLetter) *messageProgress {
+	p := &messageProgress{Due: d.Due, WaitsFor: c.sanitizeLine(d.WaitsFor, maxName), WaitsForURL: c.linkToID(r, "find", d.WaitsFor)}
 	switch {
 	case d.Running:
 		p.Summary = "running"
@@ -72,7 +72,8 @@ func (c *Console) waitingChange(p *failedPage) changeFunc {
 func (c *Console) findWaitingProblems(r *request, p *overviewPage) {
 	var overdue, blocked []problem
 	for _, g := range p.Failed {
-		name, page := g.Topic+"/"+g.Group, r.link("waiting", "topic", g.Topic, "group", g.Group)
+		name := g.Topic + "/" + g.Group
+		page := r.link("waiting", "topic", g.Topic, "group", g.Group)
 		switch {
 		case g.Paused:
 		case g.Overdue >= lateAfter && g.Unhandled:

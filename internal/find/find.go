@@ -145,7 +145,8 @@ func (f Finder) findInGroups(ctx context.Context, survey *Survey, q Query) (all 
 	}
 
 	for _, consumer := range consumers {
-		g, d := survey.groups[consumer], found[consumer]
+		g := survey.groups[consumer]
+		d := found[consumer]
 		s := Status{Topic: g.Topic, Group: g.Name, ID: q.ID, State: cmp.Or(d.State, Unknown), Paused: survey.isPaused(g.Topic, g.Name),
 			Running: d.Running, Error: d.Error, Attempts: d.Attempts, Due: d.Due, WaitsFor: d.WaitsFor}
 		s.Note = noteOf(s, g)
@@ -175,8 +176,8 @@ func (f Finder) findCloudEvents(ctx context.Context, survey *Survey, q Query) (a
 	if err != nil {
 		return nil, fmt.Errorf("read the stored events: %w", err)
 	}
-	for _, q.ID = range ids {
-		found, err := f.findInGroups(ctx, survey, q)
+	for _, id := range ids {
+		found, err := f.findInGroups(ctx, survey, Query{ID: id, Topic: q.Topic, Group: q.Group})
 		if err != nil {
 			return nil, err
 		}

@@ -32,7 +32,7 @@ var waitingActions = map[string]struct {
 func (s Stored) changeWaiting(ctx context.Context, table *failed.Table, command string) error {
 	c := waitingActions[command]
 	if s.DryRun {
-		return s.scan(ctx, table, s.Stdout, c.would, func(page []failed.DeadLetter) (n int, _ error) {
+		return s.scan(ctx, table, s.Stdout, c.would, func(page []failed.DeadLetter) (int, error) {
 			for _, d := range page {
 				s.printPlan(c.would, d)
 			}
