@@ -133,8 +133,8 @@ func (a *audience) beforeSend(ctx context.Context) error {
 }
 
 // awaitGroups returns an error until a topic that may have been lost has its groups again, or
-// regroupTime has passed. Consumers create a topic before their groups, and the broker would discard the
-// outbox's backlog in between.
+// regroupTime has passed. Consumers create a topic before their groups, and the broker would discard
+// the outbox's backlog in between.
 func (a *audience) awaitGroups(ctx context.Context) error {
 	n, err := a.count(ctx)
 	if errors.Is(err, broker.ErrNotFound) {

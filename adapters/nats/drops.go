@@ -206,6 +206,7 @@ func (w *dropWatch) tally(ctx context.Context, s jetstream.StreamState) (*tally,
 		t.pending += int64(k.NumPending)
 	}
 	t.position = max(t.position, start)
+	t.floor = min(t.floor, t.position) // a consumer may not have counted its pending messages yet
 	return t, nil
 }
 

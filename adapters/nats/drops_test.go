@@ -53,6 +53,19 @@ func (l limitedTopic) consume(r broker.Receiver, n int) {
 	}
 }
 
+// drain opens a receiver, and acks n messages. The receiver is closed
+// afterwards, because an open pull could get a later message before the stream removes it.
+func (l limitedTopic) drain(n int) {
+	l.t.Helper()
+	r := at.Subscribe(l.t, l.c, l.e)
+	l.consume(r, n)
+	at.Close(l.t, r)
+	at.Eventually(l.t, "the acks to be applied", func() bool {
+		b, err := broker.BacklogOf(guard(l.t), l.c, l.e)
+		return err == nil && b.InFlight.Value == 0
+	})
+}
+
 // watch opens a watch that runs only when the returned function is called.
 func (l limitedTopic) watch() (atOpen int64, check func() int64) {
 	l.t.Helper()
@@ -124,25 +137,24 @@ func TestLostMessagesAreCountedOnce(t *testing.T) {
 				atOpen, check := l.watch()
 				wantLost(t, "a new group", atOpen, 0)
 
-				r := at.Subscribe(t, c, l.e)
-				l.consume(r, 10)
+				l.drain(10)
 				for range 3 { // the other partitions stay behind the stream's first message
 					l.publish(8, "busy")
-					l.consume(r, 8)
+					l.drain(8)
 					wantLost(t, "a group that keeps up", check(), 0)
 				}
 				atOpen, _ = l.watch()
 				wantLost(t, "a restart", atOpen, 0)
 
 				l.publish(25, "busy")
-				l.consume(r, 10)
+				l.drain(10)
 				wantLost(t, "a burst that the group has since passed", check(), 15)
 
 				l.publish(13, "busy")
 				wantLost(t, "a group that makes no progress", check(), 3)
 				l.publish(1, "busy")
 				wantLost(t, "one more message", check(), 1)
-				l.consume(r, 10)
+				l.drain(10)
 				wantLost(t, "no further loss", check(), 0)
 			}
 		})

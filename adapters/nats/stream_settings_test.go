@@ -81,3 +81,20 @@ func TestGroupsAreCountedOnlyWithInterestRetention(t *testing.T) {
 	at.Ensure(t, dialShared(t), e)
 	want(0, broker.ErrUnsupported)
 }
+
+func TestDurableStreamIsCreatedWhileAServerIsDown(t *testing.T) {
+	t.Parallel()
+	servers := cluster(t)
+	c, e := dialTo(t, servers[0].ClientURL(), quiet()), newGroup()
+	untilAvailable(t, func(ctx context.Context) error {
+		return dialTo(t, servers[0].ClientURL(), Replicas(3)).Ensure(ctx, newGroup())
+	})
+	servers[2].Shutdown()
+	servers[2].WaitForShutdown()
+
+	e.Durable = true
+	at.Eventually(t, "a new leader", func() bool { return c.Ensure(guard(t), e) == nil })
+	if cfg, err := connOf(t, c).streamConfigOf(guard(t), e.Topic); err != nil || cfg.Replicas < 2 {
+		t.Errorf("the stream has %d replicas, want at least 2; error: %v", cfg.Replicas, err)
+	}
+}
