@@ -69,7 +69,7 @@ func boundaryPage(product string, modes []conformance.Target, common boundary.Bo
 			base := slices.MinFunc(modes[:i], func(x, y conformance.Target) int {
 				return len(tables(t.Boundary, x.Boundary)) - len(tables(t.Boundary, y.Boundary))
 			})
-			fmt.Fprintf(&b, " Rows that are not listed here are the same as for [%s](#%[1]s).\n%s", base.Name, tables(t.Boundary, base.Boundary))
+			fmt.Fprintf(&b, " Rows that are not listed here are the same as for [%s](#%[1]s).\n%s", base.Name, tables(referToAdvice(t.Boundary, base), base.Boundary))
 		}
 		for _, e := range t.Boundary.Earlier {
 			heading := t.Name + " before " + e.Before
@@ -87,6 +87,20 @@ func boundaryPage(product string, modes []conformance.Target, common boundary.Bo
 		}
 	}
 	return b.String()
+}
+
+// referToAdvice returns b with a reference to base in place of each note that they share. It leaves
+// the rows that are equal as a whole, because [tables] omits them.
+func referToAdvice(b boundary.Boundary, base conformance.Target) boundary.Boundary {
+	b.Entries = maps.Clone(b.Entries)
+	for c, e := range b.Entries {
+		other := base.Boundary.Entries[c]
+		if e.Note != "" && e.Note == other.Note && claimCells(e) != claimCells(other) {
+			e.Note = "As for " + base.Name + "."
+			b.Entries[c] = e
+		}
+	}
+	return b
 }
 
 // tables returns the tables of the claims and limits in which b differs from base, in the

@@ -91,3 +91,16 @@ func TestBoundaryPageListsAnAnswerThatDiffersFromTheUsualOne(t *testing.T) {
 		t.Errorf("the page of a broker that agrees:\n%s", got)
 	}
 }
+
+func TestBoundaryPageRefersToTheAdviceOfAnEarlierMode(t *testing.T) {
+	t.Parallel()
+	mode := func(name, fact string) conformance.Target {
+		return conformance.Target{Name: name, Boundary: boundary.Boundary{Entries: map[boundary.Claim]boundary.Entry{
+			boundary.PublishAckDurable: {Declared: "kept", Note: "Advice.", Sources: []string{fact}},
+		}}}
+	}
+	page := boundaryPage("broker", []conformance.Target{mode("plain", "A"), mode("fifo", "B")}, boundary.Boundary{})
+	if !strings.Contains(page, "| kept | Advice. A |") || !strings.HasSuffix(page, "| kept | As for plain. B |\n") {
+		t.Errorf("got:\n%s", page)
+	}
+}
