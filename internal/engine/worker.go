@@ -5,9 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/onceline/onceline/internal/sleep"
 )
+
+// handOverTime is how long an unused call of the rate waits for the next worker, in addition to the
+// time of the table's transactions. A call that was kept for longer would allow a burst.
+const handOverTime = 100 * time.Millisecond
 
 // A worker is one goroutine's right to run a handler in a lane. In a group with limits, that
 // includes one of its slots and one call of its rate. Those are acquired before a lease or a
@@ -53,7 +58,7 @@ func (w *worker) acquire(ctx context.Context) error {
 func (w *worker) release() {
 	if w.hasCall {
 		w.hasCall = false
-		w.g.rate.passOn()
+		w.g.rate.passOn(handOverTime + 2*w.g.tableTime.get())
 	}
 	if w.hasSlot {
 		w.hasSlot = false
@@ -105,17 +110,21 @@ type rate struct {
 	mu        sync.Mutex
 	interrupt context.CancelCauseFunc // nil unless a worker waits for limit
 	failure   error                   // of the last call of limit
+	// unusedUntil is the time until which the next worker may take an unused call.
+	unusedUntil time.Time
 }
 
 var errPassedOn = errors.New("another worker has passed on its call")
 
-// wait calls the limiter. The caller must have the turn.
+// wait takes an unused call, or else calls the limiter. The caller must have the turn.
 func (r *rate) wait(parent context.Context) error {
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
-	r.setInterrupt(cancel)
+	if r.takeUnusedOrListen(cancel) {
+		return nil
+	}
 	err := callRecovering(func() error { return r.limit(ctx) })
-	r.setInterrupt(nil)
+	r.stopListening()
 
 	if err != nil && context.Cause(ctx) != errPassedOn {
 		return err
@@ -124,10 +133,23 @@ func (r *rate) wait(parent context.Context) error {
 	return nil
 }
 
-func (r *rate) setInterrupt(interrupt context.CancelCauseFunc) {
+// takeUnusedOrListen reports whether it has taken an unused call. Otherwise [rate.passOn] will call
+// interrupt, until [rate.stopListening].
+func (r *rate) takeUnusedOrListen(interrupt context.CancelCauseFunc) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if time.Now().Before(r.unusedUntil) {
+		r.unusedUntil = time.Time{}
+		return true
+	}
 	r.interrupt = interrupt
+	return false
+}
+
+func (r *rate) stopListening() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.interrupt = nil
 }
 
 func (r *rate) setFailure(err error) {
@@ -136,14 +158,17 @@ func (r *rate) setFailure(err error) {
 	r.failure = err
 }
 
-// passOn gives an unused call to the worker that waits, if there is one. Otherwise each event that
-// is stored behind its key would cost two calls, and a key near the limit would never catch up.
-func (r *rate) passOn() {
+// passOn gives an unused call to the worker that waits, or else to the next one that comes within
+// the given time. Otherwise each event that is stored behind its key would cost two calls, or one if
+// its type is ignored, and a key near the limit would never catch up.
+func (r *rate) passOn(within time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.interrupt != nil {
 		r.interrupt(errPassedOn)
+		return
 	}
+	r.unusedUntil = time.Now().Add(within)
 }
 
 // state reports whether a worker waits for the limiter, and returns the limiter's last error.
