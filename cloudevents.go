@@ -128,23 +128,65 @@ func (f *format) fromCloudEvent(m *broker.Message, e Event[[]byte]) (Event[[]byt
 }
 
 // cloudEventIdentity returns the ID and the key of the CloudEvent in m. They are empty if the topic
-// lacks the option CloudEvents, or if m has no valid event.
+// lacks the option CloudEvents, or if m has no such attributes.
 func (f *format) cloudEventIdentity(m *broker.Message) (id, key string) {
 	if !f.cloudEvents {
 		return "", ""
 	}
 	ce, err := f.binding.Decode(m)
-	if err != nil {
+	if errors.Is(err, cloudevents.ErrNoEvent) {
 		return "", ""
+	} else if err != nil {
+		ce = f.identityOfMalformed(m)
 	}
 
 	if value, ok := ce.Extensions["partitionkey"]; ok {
 		key = fmt.Sprint(value)
 	}
-	if ce.Source != f.topic {
+	switch {
+	case ce.ID == "" || ce.Source == "":
+		return "", key
+	case ce.Source != f.topic:
 		return ce.MessageID(), key
 	}
 	return unescapedAs(ce.ID, m.ID), unescapedAs(key, m.Key)
+}
+
+// identityOfMalformed returns the attributes id, source and partitionkey of a malformed CloudEvent, as
+// far as they can be read. A dead letter keeps its ID and its key when it is corrected, so they must
+// already be those of the valid event.
+func (f *format) identityOfMalformed(m *broker.Message) cloudevents.Event {
+	attributes := map[string]string{}
+	for _, h := range m.Headers {
+		value := h.Value
+		isEscaped := f.binding == cloudevents.NATS && strings.HasPrefix(strings.ToLower(h.Key), attributePrefix)
+		if plain, err := url.PathUnescape(value); isEscaped && err == nil {
+			value = plain
+		}
+		attributes[attributeOf(h)] = value
+	}
+
+	var members map[string]json.RawMessage
+	if attributes["specversion"] == "" && json.Unmarshal(m.Body, &members) == nil {
+		clear(attributes)
+		for _, name := range []string{"id", "source", "partitionkey"} {
+			attributes[name] = stringOrNumber(members[name])
+		}
+	}
+	return cloudevents.Event{ID: attributes["id"], Source: attributes["source"], Extensions: map[string]any{"partitionkey": attributes["partitionkey"]}}
+}
+
+// stringOrNumber returns the text of a JSON string or number, and "" for any other value.
+func stringOrNumber(value json.RawMessage) string {
+	var text string
+	if json.Unmarshal(value, &text) == nil {
+		return text
+	}
+	var number json.Number
+	if json.Unmarshal(value, &number) == nil {
+		return number.String()
+	}
+	return ""
 }
 
 // unescapedAs returns field if attribute is its percent-encoded form, and otherwise attribute. An
