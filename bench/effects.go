@@ -39,7 +39,8 @@ type effectSettings struct {
 }
 
 func (s *effectSettings) setDatabase(name string) error {
-	if s.database = slices.IndexFunc(databases, func(d database) bool { return d.name == name }); s.database < 0 {
+	s.database = slices.IndexFunc(databases, func(d database) bool { return d.name == name })
+	if s.database < 0 {
 		return errors.New("want postgres, mysql or mariadb")
 	}
 	return nil

@@ -150,7 +150,8 @@ func (r *run) prepare(f *batch) {
 			case why != nil:
 				f.results[i] = r.applyPolicy(t, why, false)
 			case r.isLate(t):
-				if f.results[i] = r.handleLate(t); f.results[i] == retry && t.firstAttempt.IsZero() {
+				f.results[i] = r.handleLate(t)
+				if f.results[i] == retry && t.firstAttempt.IsZero() {
 					f.msgs, f.at = append(f.msgs, m), append(f.at, i)
 				}
 			default:

@@ -127,7 +127,8 @@ func (r *run) enqueue(ds []broker.Delivery) {
 			r.serial++
 			of.serial = r.serial
 		}
-		if t.firstAttempt = r.firstAttempts[t.ident]; !t.firstAttempt.IsZero() {
+		t.firstAttempt = r.firstAttempts[t.ident]
+		if !t.firstAttempt.IsZero() {
 			delete(r.firstAttempts, t.ident)
 		}
 		q := r.queues[of]

@@ -99,7 +99,8 @@ func (s *isolation) markSuspect(t *task, limits ReceiverLimits, gather time.Dura
 		}
 	}
 	s.lastSuspect = t.arrived
-	if t.strict = t.d.Attempt.Number >= limit-1 && s.isCautious(); t.strict {
+	t.strict = t.d.Attempt.Number >= limit-1 && s.isCautious()
+	if t.strict {
 		s.strict++
 	}
 	if t.strict || first && s.confidence < confidenceStep {

@@ -116,7 +116,8 @@ func (o *returnOrder) arrive(t *task, call uint64) (overtaken *blockedKey) {
 func (o *returnOrder) advance(key string) *blockedKey {
 	b := o.blocked[key]
 	b.delay = 0
-	if b.expected = b.expected[1:]; len(b.expected) == 0 {
+	b.expected = b.expected[1:]
+	if len(b.expected) == 0 {
 		delete(o.blocked, key)
 		return nil
 	}

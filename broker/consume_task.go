@@ -111,7 +111,8 @@ type inFlight struct {
 }
 
 func (f *inFlight) add(t *task) {
-	if t.older = f.newest; t.older != nil {
+	t.older = f.newest
+	if t.older != nil {
 		t.older.newer = t
 	} else {
 		f.oldest = t

@@ -78,7 +78,8 @@ func (c *batchCollector) add(ctx context.Context, d *Delivery) error {
 		b = &deliveryBatch{full: make(chan struct{}), done: make(chan struct{})}
 		c.open[size] = b
 	}
-	if b.members = append(b.members, m); len(b.members) >= size {
+	b.members = append(b.members, m)
+	if len(b.members) >= size {
 		delete(c.open, size)
 		close(b.full)
 	}
@@ -129,7 +130,8 @@ func (c *batchCollector) run(members []*batchMember) {
 	var live []*batchMember
 	var ds []*Delivery
 	for _, m := range members {
-		if m.err = context.Cause(m.ctx); m.err == nil {
+		m.err = context.Cause(m.ctx)
+		if m.err == nil {
 			m.err = errBatchPanicked // stays if the handler panics
 			live, ds = append(live, m), append(ds, m.d)
 		}

@@ -140,7 +140,8 @@ func (e *explorer) runScript(script func(*run)) (reached bool) {
 	body := func(t *testing.T) {
 		time.Sleep(time.Until(e.startAt)) // before Setup, whose tickers would make a long sleep slow
 		r := newRun(t, e.suite, e.workers, poll)
-		if r.service = e.Setup(t); r.service.NewHandler == nil || r.service.Check == nil {
+		r.service = e.Setup(t)
+		if r.service.NewHandler == nil || r.service.Check == nil {
 			t.Fatal("brokertest: Setup must return both Service.NewHandler and Service.Check")
 		}
 		script(r)

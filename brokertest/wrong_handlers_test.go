@@ -266,7 +266,8 @@ var wrongHandlers = []shopHandler{
 	{"batch stops at its first error", charged, func(s *shop) broker.Handler {
 		return broker.BatchHandler(10, time.Second, func(ctx context.Context, ds []*broker.Delivery, errs []error) error {
 			for i, d := range ds {
-				if errs[i] = s.charge(ctx, d.ID, d.ID); errs[i] != nil {
+				errs[i] = s.charge(ctx, d.ID, d.ID)
+				if errs[i] != nil {
 					break
 				}
 			}

@@ -210,7 +210,8 @@ func (in *Inbox[T]) claim(ctx context.Context, tx T, markers []Marker, am aliasM
 	}
 	var unwanted []Marker
 	for i, own := range markers {
-		if claims[i] = am.resolve(own, claimOf); claims[i] != Fresh {
+		claims[i] = am.resolve(own, claimOf)
+		if claims[i] != Fresh {
 			unwanted = append(unwanted, am.expand(own)...)
 			continue
 		}

@@ -108,7 +108,8 @@ func (p *batchState[T]) apply(ctx context.Context, from, end int) {
 			p.sorted = append(p.sorted, p.markers[i])
 		}
 	}
-	if p.sorted = sortMarkers(p.sorted); len(p.sorted) == 0 {
+	p.sorted = sortMarkers(p.sorted)
+	if len(p.sorted) == 0 {
 		return
 	}
 	p.aliases = p.in.aliasMapOf(p.b.Keys[from:end], p.markers[from:end])
@@ -405,7 +406,8 @@ func (in *Inbox[T]) runEffects(ctx context.Context, tx T, is []int, failed []err
 		if failed[i] != nil {
 			continue
 		}
-		if failed[i] = withHiddenDeadline(tx, recoverPanic(func() error { return effect(ctx, tx, i) })); failed[i] != nil {
+		failed[i] = withHiddenDeadline(tx, recoverPanic(func() error { return effect(ctx, tx, i) }))
+		if failed[i] != nil {
 			return at
 		}
 	}

@@ -140,7 +140,8 @@ func (c *groupCommitter[T]) addCallers(n int) {
 // doesn't count against the limit of open transactions.
 func (c *groupCommitter[T]) awaitGroup(m *groupMember[T]) *group[T] {
 	c.mu.Lock()
-	if m.alone = m.alone || c.slow[m.marker]; m.alone {
+	m.alone = m.alone || c.slow[m.marker]
+	if m.alone {
 		c.queue = slices.Insert(c.queue, 0, m)
 	} else {
 		c.queue = append(c.queue, m)

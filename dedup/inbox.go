@@ -313,7 +313,8 @@ func spreadClaims(markers, sorted []Marker, claims []Claim) []Claim {
 	out := make([]Claim, len(markers))
 	for i, m := range markers {
 		s, _ := slices.BinarySearchFunc(sorted, m, Marker.Compare)
-		if out[i] = claims[s]; out[i] == Fresh {
+		out[i] = claims[s]
+		if out[i] == Fresh {
 			claims[s] = Seen
 		}
 	}

@@ -144,7 +144,8 @@ func (l *Lease) Reserve(ctx context.Context, keys ...Key) []Reservation {
 		}
 		r := &rs[i]
 		r.Key = k
-		if r.Marker, r.Err = k.Marker(); r.Err != nil {
+		r.Marker, r.Err = k.Marker()
+		if r.Err != nil {
 			continue
 		}
 		// The system's random source gives different tokens even in clones of a VM snapshot.

@@ -67,7 +67,8 @@ func (r *Relay) turn(ctx, hard context.Context, first int, run *relayRun) *turn 
 		t.take.Lanes = OutboxLanes
 	}
 	priority := relayhub.Normal
-	if t.failing = r.failing(run); t.failing {
+	t.failing = r.failing(run)
+	if t.failing {
 		t.take.Rows, priority = 1, relayhub.Failing
 		if run != nil {
 			// While the broker is failing, a turn tries only one row. Take it from a

@@ -64,7 +64,8 @@ func loadTLS(ca, cert, key string) (*tls.Config, error) {
 	cfg := &tls.Config{MinVersion: tls.VersionTLS12}
 	if ca != "" {
 		pem, err := os.ReadFile(ca)
-		if cfg.RootCAs = x509.NewCertPool(); err != nil || !cfg.RootCAs.AppendCertsFromPEM(pem) {
+		cfg.RootCAs = x509.NewCertPool()
+		if err != nil || !cfg.RootCAs.AppendCertsFromPEM(pem) {
 			return nil, errors.New("ca: the file has no readable certificate")
 		}
 	}

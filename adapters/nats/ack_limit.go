@@ -49,7 +49,8 @@ func (r *receiver) reportEmpty() {
 	// whenever another receiver handles a message. That is normal, so such a
 	// consumer is checked only while a nack delay is running.
 	possible := !s.assumed && (s.maxAckPending > 1 || s.maxAckPending == 1 && now.Before(l.postponedUntil))
-	if l.reached = l.reached && possible; !l.reached {
+	l.reached = l.reached && possible
+	if !l.reached {
 		r.ReportContact()
 	}
 	if possible && now.Sub(l.quietSince) >= ackLimitCheckInterval {
@@ -72,7 +73,8 @@ func (r *receiver) checkAckLimit(began time.Time) {
 	}
 	info := k.CachedInfo()
 	limit := info.Config.MaxAckPending
-	if l.reached = limit > 0 && info.NumAckPending >= limit && info.NumPending > 0; l.reached {
+	l.reached = limit > 0 && info.NumAckPending >= limit && info.NumPending > 0
+	if l.reached {
 		r.ReportError(broker.Errorf(broker.ErrBusy, nil, "receive from %s: %d messages can't be delivered, because unsettled and postponed messages fill the consumer's max_ack_pending of %d",
 			r.name(), info.NumPending, limit))
 	}

@@ -99,7 +99,8 @@ func (t *target) parseTLS(p *urlparse.Parser) {
 	if given && !on && t.tls {
 		p.Invalid("tls", "false contradicts nats+tls, ca, cert or tls-first")
 	}
-	if t.tls = t.tls || on; t.tls {
+	t.tls = t.tls || on
+	if t.tls {
 		t.client = append(t.client, natsgo.Secure())
 	}
 }

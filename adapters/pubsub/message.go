@@ -138,7 +138,8 @@ func fill(d *broker.Delivery, m *pb.PubsubMessage) {
 	d.Body = m.Data
 	d.Headers = headers(a)
 	d.Position.Token = m.MessageId
-	if d.Time = driver.ParseTime(a[driver.HeaderTime]); d.Time.IsZero() && m.PublishTime != nil {
+	d.Time = driver.ParseTime(a[driver.HeaderTime])
+	if d.Time.IsZero() && m.PublishTime != nil {
 		d.Time = m.PublishTime.AsTime()
 	}
 }

@@ -132,7 +132,8 @@ func (f *entitySettings) settle(kilobytes *int64) *entitySettings {
 	if !f.duplicates {
 		f.window = 0
 	}
-	if f.kilobytes = deref(kilobytes); f.kilobytes > 0 {
+	f.kilobytes = deref(kilobytes)
+	if f.kilobytes > 0 {
 		f.body = int(f.kilobytes<<10) - overhead
 	}
 	return f

@@ -109,7 +109,8 @@ func (c *conn) OpenReceiver(ctx context.Context, subscription string, o broker.R
 	// Attaching finds out whether the entity exists, and whether it has sessions.
 	begin := time.Now()
 	if _, err := r.links.get(ctx); err != nil {
-		if r.sessions = needsSession(err); !r.sessions {
+		r.sessions = needsSession(err)
+		if !r.sessions {
 			_ = r.Close(ctx)
 			return nil, failure(ctx, needs(listenPermission, err), "open receiver %s", r.name)
 		}

@@ -155,7 +155,8 @@ func (s *scanner) lookUpSource(ctx context.Context, name string) (sourceQueue, e
 	} else if !errors.Is(err, broker.ErrNotFound) {
 		return source, err
 	}
-	if source.topic = tags[tagTopic]; source.topic == "" && s.c.topics == nil {
+	source.topic = tags[tagTopic]
+	if source.topic == "" && s.c.topics == nil {
 		source.topic = label(name)
 	}
 	// The suffix .fifo is optional in a topic's name. Add it only if the caller used it for the

@@ -119,7 +119,8 @@ func (c *conn) parse(service, name string, longest int) (r ref, _ error) {
 		r.owner, path = owner, rest
 	}
 	base, fifo := strings.CutSuffix(path, fifoSuffix)
-	switch r.kind = c.opts.mode; {
+	r.kind = c.opts.mode
+	switch {
 	case fifo && r.kind == standard:
 		return bad("the name ends in .fifo, but the connection has fifo=false")
 	case fifo:

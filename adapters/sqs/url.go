@@ -40,7 +40,8 @@ func parseTarget(u *url.URL) (*target, error) {
 	}
 	if u.User != nil {
 		t.key = u.User.Username()
-		if t.secret, _ = u.User.Password(); t.key == "" || t.secret == "" {
+		t.secret, _ = u.User.Password()
+		if t.key == "" || t.secret == "" {
 			p.Failf("credentials: want the access key, a colon and the secret key")
 		}
 	}

@@ -69,7 +69,8 @@ func (m *merger) publish(ctx context.Context, msgs []broker.Message, receipts []
 	inFlight := int(m.inFlight.Add(1))
 	defer m.inFlight.Add(-1)
 	if len(msgs) == 1 && len(msgs[0].Body) <= maxMergedBody && (inFlight > maxUnmerged || m.pacer.Delay() > 0) {
-		if receipts[0] = m.publishMerged(ctx, msgs, inFlight); receipts[0].Verdict != broker.Unknown || receipts[0].Err != nil {
+		receipts[0] = m.publishMerged(ctx, msgs, inFlight)
+		if receipts[0].Verdict != broker.Unknown || receipts[0].Err != nil {
 			return
 		}
 		if ctx.Err() != nil {

@@ -41,7 +41,8 @@ the consumers must be stopped; 3 the broker is unreachable, or the group does no
 			if f.Since, err = parseTimeFlag("since", since, now, input.Times{}); err != nil {
 				return fmt.Errorf("replay: %w", err)
 			}
-			switch f.Age = now.Sub(f.Since); {
+			f.Age = now.Sub(f.Since)
+			switch {
 			case since == "":
 				return errors.New("replay: --since is missing")
 			case f.Age < 0:

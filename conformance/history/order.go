@@ -64,7 +64,8 @@ func (c *checker) checkOrder() {
 func (c *checker) checkOrderBy(ms []*keyedMessage, end func(*keyedMessage) int) {
 	earliest := make([]*keyedMessage, len(ms)+1) // the first of ms[i:] to be delivered
 	for i, m := range slices.Backward(ms) {
-		if earliest[i] = earliest[i+1]; m.delivered >= 0 && (earliest[i] == nil || m.delivered < earliest[i].delivered) {
+		earliest[i] = earliest[i+1]
+		if m.delivered >= 0 && (earliest[i] == nil || m.delivered < earliest[i].delivered) {
 			earliest[i] = m
 		}
 	}

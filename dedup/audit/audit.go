@@ -160,7 +160,8 @@ func Run(ctx context.Context, p Plan) (*Report, error) {
 	all := checks()
 	for i, c := range all {
 		out := Check{Name: c.name, State: NotAsked}
-		if out.Saw = c.needs(&p); out.Saw == "" {
+		out.Saw = c.needs(&p)
+		if out.Saw == "" {
 			p.Progress(c.name, i+1, len(all))
 			begin := time.Now()
 			err := context.Cause(ctx)

@@ -114,7 +114,8 @@ func (p *pipeline) send(from int) (next int, err error) {
 			continue
 		}
 		before := b.Len()
-		if p.failed[i] = contain(func() error { p.queue(b, i); return nil }); p.failed[i] != nil {
+		p.failed[i] = contain(func() error { p.queue(b, i); return nil })
+		if p.failed[i] != nil {
 			b.QueuedQueries = b.QueuedQueries[:before]
 			dedup.HoldBack(p.lanes, p.fresh, p.failed)
 			continue

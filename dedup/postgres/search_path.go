@@ -89,7 +89,8 @@ func chooseSchema(path []string, schemas map[string]schemaInfo, mayCreateSchema 
 	l.schema = cmp.Or(
 		find(withPublic, func(name string, s schemaInfo) bool { return s.commented || s.hasTables && name == "public" }),
 		find(path, func(_ string, s schemaInfo) bool { return s.hasTables && s.usable }))
-	if l.hasTables = l.schema != ""; l.hasTables {
+	l.hasTables = l.schema != ""
+	if l.hasTables {
 		// Tenants have tables in schemas outside each other's paths. Only public is the default of
 		// every process that lacks the setting.
 		for _, name := range slices.Sorted(maps.Keys(schemas)) {

@@ -210,7 +210,8 @@ func (s *supervisor) killLocked(p *process, from *injector) bool {
 func (s *supervisor) limitKills(deliveryLimit int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.deliveryLimit = cmp.Or(deliveryLimit, s.deliveryLimit); s.deliveryLimit == 0 {
+	s.deliveryLimit = cmp.Or(deliveryLimit, s.deliveryLimit)
+	if s.deliveryLimit == 0 {
 		return
 	}
 	spare := 2 // one delivery for another fault, and one that succeeds

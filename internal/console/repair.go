@@ -72,7 +72,8 @@ func (c *Console) changeDeadLetters(r *request) error {
 	current := false
 	previous := r.source.jobOf(p.From)
 	if previous != nil && previous.finished() {
-		if p.Listing = previous.outcome.Listing; p.Listing != nil && p.Listing.ID == r.Form.Get("scan") {
+		p.Listing = previous.outcome.Listing
+		if p.Listing != nil && p.Listing.ID == r.Form.Get("scan") {
 			p.Messages, current = p.Listing.selection(r.Form["message"])
 		}
 	}

@@ -87,7 +87,8 @@ func (q *queue) readArgs(s *Server) *exception {
 		}
 	}
 	if v, ok := q.args.Get("x-dead-letter-exchange"); ok {
-		if q.dlx, q.deadLetters = v.(string); !q.deadLetters {
+		q.dlx, q.deadLetters = v.(string)
+		if !q.deadLetters {
 			return refuse(amqp.PreconditionFailed, "invalid type '%s' for arg 'x-dead-letter-exchange' in %s", typeName(v), q.errorName())
 		}
 	}
@@ -154,7 +155,8 @@ func (q *queue) readArg(name string, v any) (reason string) {
 			reason = "{unacceptable_type," + typeName(v) + "}"
 		}
 	case "x-dead-letter-routing-key":
-		if q.dlxKey, q.hasDLXKey = v.(string); !q.hasDLXKey {
+		q.dlxKey, q.hasDLXKey = v.(string)
+		if !q.hasDLXKey {
 			reason = "{unacceptable_type," + typeName(v) + "}"
 		}
 	case "x-delayed-retry-type", "x-consumer-disconnected-timeout":

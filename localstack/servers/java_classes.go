@@ -90,7 +90,8 @@ func (c *serverConfig) classArchiveArgs(ctx context.Context, a *classArchive) []
 		state.done = false // the file was modified or removed
 	}
 	if !state.done {
-		if state.file, state.done = findArchive(prefix); !state.done {
+		state.file, state.done = findArchive(prefix)
+		if !state.done {
 			c.reportProgress("%s: archiving its classes, once", a.who)
 			if state.file, err = a.create(ctx, prefix); err != nil && ctx.Err() != nil {
 				return nil

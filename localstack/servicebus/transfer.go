@@ -115,7 +115,8 @@ func (ch *channel) collectTransfer(t amqp.Transfer, payload []byte) (*link, []by
 	if l.target != nil {
 		limit = l.target.maxSize()
 	}
-	if l.skipping = l.skipping || len(l.partial)+len(payload) > limit; l.skipping {
+	l.skipping = l.skipping || len(l.partial)+len(payload) > limit
+	if l.skipping {
 		payload = nil
 	}
 	whole := append(l.partial, payload...)

@@ -35,7 +35,8 @@ const (
 func (q *queue) parseReceive(r *request) (receiveParams, *apiError) {
 	a := receiveParams{max: 1, wait: q.wait, visibility: q.visibility}
 	if r.max.set {
-		if a.max = r.max.n; a.max < 1 || a.max > maxBatch {
+		a.max = r.max.n
+		if a.max < 1 || a.max > maxBatch {
 			return a, invalidValue(strconv.Itoa(a.max), "MaxNumberOfMessages", "Must be between 1 and 10, if provided.")
 		}
 	}
@@ -52,7 +53,8 @@ func (q *queue) parseReceive(r *request) (receiveParams, *apiError) {
 		a.visibility = seconds(v.n)
 	}
 	if r.attempt.set && q.fifo { // a standard queue ignores the attempt ID (SQS-F-59)
-		if a.attempt = r.attempt.s; !isValidIdentifier(a.attempt) {
+		a.attempt = r.attempt.s
+		if !isValidIdentifier(a.attempt) {
 			return a, badIdentifier("ReceiveRequestAttemptId", a.attempt)
 		}
 	}

@@ -46,7 +46,8 @@ func readNotification(form url.Values) *notification {
 	}
 	for _, m := range formMembers(form, "MessageAttributes.entry") {
 		a := attribute{name: m.Get("Name"), kind: m.Get("Value.DataType"), value: m.Get("Value.StringValue"), set: true}
-		if a.binary = m.Has("Value.BinaryValue"); a.binary {
+		a.binary = m.Has("Value.BinaryValue")
+		if a.binary {
 			value, err := base64.StdEncoding.DecodeString(m.Get("Value.BinaryValue"))
 			if err != nil {
 				value = nil // check refuses an empty value

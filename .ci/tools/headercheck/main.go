@@ -2,7 +2,8 @@
 //
 //	headercheck FILE...
 //
-// A header may declare variables, and may assign the values that its condition reads. Any other
+// A header may declare variables, and may assign the variables that its condition reads. A field or
+// an element may only receive another result of the same call, as in "s.db, err = open()". Any other
 // statement belongs on its own line, where a reader finds it. The initClause check of go-critic
 // covers calls and increments, but no assignments.
 package main
@@ -12,7 +13,6 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"go/types"
 	"os"
 	"slices"
 )
@@ -83,12 +83,15 @@ func prepares(init ast.Stmt, conditions []ast.Node) bool {
 	read := map[string]bool{}
 	for _, condition := range conditions {
 		for node := range ast.Preorder(condition) {
-			if e, ok := node.(ast.Expr); ok {
-				read[types.ExprString(e)] = true
+			if name, ok := node.(*ast.Ident); ok {
+				read[name.Name] = true
 			}
 		}
 	}
-	isRead := func(e ast.Expr) bool { return read[types.ExprString(e)] }
+	isRead := func(e ast.Expr) bool {
+		name, isVariable := e.(*ast.Ident)
+		return isVariable && read[name.Name]
+	}
 	if len(assignment.Rhs) == 1 { // as in "value, err = f()"
 		return slices.ContainsFunc(assignment.Lhs, isRead)
 	}

@@ -303,7 +303,8 @@ func (c *heldConn) hold(d time.Duration) {
 func (c *heldConn) releaseOne() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.held = len(c.queue) > 0; c.held {
+	c.held = len(c.queue) > 0
+	if c.held {
 		c.queue[0]()
 		c.queue = c.queue[1:]
 	}

@@ -97,7 +97,8 @@ func (p *Partition[R]) Unsettled() iter.Seq[*Entry[R]] {
 
 // link appends e to the unsettled entries.
 func (p *Partition[R]) link(e *Entry[R]) {
-	if e.older = p.newest; e.older == nil {
+	e.older = p.newest
+	if e.older == nil {
 		p.oldest = e
 	} else {
 		e.older.newer = e

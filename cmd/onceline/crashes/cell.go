@@ -162,7 +162,8 @@ func (r *cellRun) nextEventBefore(ctx context.Context, t time.Time) (event, erro
 var errQuiet = errors.New("no consumer process reported an event before the timeout")
 
 func (r *cellRun) addNote(text string) {
-	if r.notes = append(r.notes, text); len(r.notes) > 20 {
+	r.notes = append(r.notes, text)
+	if len(r.notes) > 20 {
 		r.notes = r.notes[1:]
 	}
 }

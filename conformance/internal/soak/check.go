@@ -91,7 +91,8 @@ func (t *soakTally) addEvent(e target.SoakEvent) {
 	default:
 		m = &soakMessage{id: e.ID}
 		t.messages[e.ID] = m
-		if t.order = append(t.order, m); len(t.order) == 1 {
+		t.order = append(t.order, m)
+		if len(t.order) == 1 {
 			t.first, t.last = e.At, e.At
 		}
 	}

@@ -136,7 +136,8 @@ func (l *requestLog) TraceQueryStart(ctx context.Context, c *pgx.Conn, q pgx.Tra
 	if strings.HasPrefix(q.SQL, "begin") {
 		l.open[c] = nil
 	}
-	if l.open[c] = append(l.open[c], q.SQL); q.SQL == "commit" && strings.Contains(fmt.Sprint(l.open[c]), "INTO effects") {
+	l.open[c] = append(l.open[c], q.SQL)
+	if q.SQL == "commit" && strings.Contains(fmt.Sprint(l.open[c]), "INTO effects") {
 		l.last = l.open[c]
 	}
 	return ctx

@@ -99,7 +99,8 @@ func (f *Fields) next() (c byte, p []byte, ok bool) {
 	if c, f.err = f.r.byte(); f.err != nil || c == codeNull {
 		return c, nil, false
 	}
-	if p, f.err = f.r.payload(c); f.err != nil {
+	p, f.err = f.r.payload(c)
+	if f.err != nil {
 		return c, nil, false
 	}
 	return c, p, true

@@ -116,7 +116,8 @@ func lexQuoted(s string, i int) (token, int, error) {
 			j++
 			continue
 		}
-		if t.text = b.String(); t.text == "" && t.kind == quotedName {
+		t.text = b.String()
+		if t.text == "" && t.kind == quotedName {
 			return t, 0, fmt.Errorf("sqlfilter: an empty name at %d", i)
 		}
 		return t, j + 1, nil

@@ -41,7 +41,8 @@ func (b *Heartbeats) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, e kgo.BrokerE2
 	// The broker may refuse a late heartbeat, and this hook can't see that. So
 	// after a gap longer than b.bound, only checkMembership or a new session
 	// advances b.heard.
-	if b.answered = time.Now().Add(-e.DurationE2E()); b.answered.Sub(b.heard) <= b.bound {
+	b.answered = time.Now().Add(-e.DurationE2E())
+	if b.answered.Sub(b.heard) <= b.bound {
 		b.heard = b.answered
 	}
 }

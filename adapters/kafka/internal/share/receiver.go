@@ -235,7 +235,8 @@ func (r *Receiver) deliverLocked(max int, out *driver.Batch) {
 	// Records that were requested and were held back only by maxBytes stay buffered for the
 	// next Receive.
 	r.buffered = slices.Delete(r.buffered, 0, n)
-	if r.oversized = len(r.buffered) > 0 && (r.oversized || out.Len() < max); !r.oversized {
+	r.oversized = len(r.buffered) > 0 && (r.oversized || out.Len() < max)
+	if !r.oversized {
 		r.releaseLocked(r.buffered)
 		r.buffered = nil
 	}

@@ -163,7 +163,8 @@ func (r *receiver) consumeAndCancel(ctx context.Context, c *channel, most int) (
 		}
 		h.items = append(h.items, inFlightDelivery{d: d, ch: c})
 	}
-	if r.size = len(h.items); r.size > 0 {
+	r.size = len(h.items)
+	if r.size > 0 {
 		c.lastTag.Store(h.items[r.size-1].d.DeliveryTag)
 	}
 	return h

@@ -68,7 +68,8 @@ func (c *conn) failureOf(d *amqp.Delivery) (f failure) {
 	if at, ok := d.Headers[headerFailedAt].(string); ok {
 		f.at = driver.ParseTime(at)
 	}
-	if f.topic, _ = d.Headers[headerFailedTopic].(string); f.topic == "" { // an older release's copy
+	f.topic, _ = d.Headers[headerFailedTopic].(string)
+	if f.topic == "" { // an older release's copy
 		source, _ := d.Headers[driver.HeaderSource].(string)
 		ensured, _ := c.ensuredEntity(source)
 		f.topic = cmp.Or(ensured.Topic, topicOfGroup(source))

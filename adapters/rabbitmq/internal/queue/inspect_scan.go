@@ -236,7 +236,8 @@ func (s *queueScan) run(ctx context.Context) (err error) {
 		}
 	}()
 	for s.batches == 0 || s.left > 0 {
-		if s.stopped = cmp.Or(s.stopped, context.Cause(ctx)); s.stopped != nil && (!s.quorum || s.kept == 0) {
+		s.stopped = cmp.Or(s.stopped, context.Cause(ctx))
+		if s.stopped != nil && (!s.quorum || s.kept == 0) {
 			break
 		}
 		progress()

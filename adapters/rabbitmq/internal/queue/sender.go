@@ -198,7 +198,8 @@ func (sn *sender) publishOnce(ctx context.Context, f *flight, wait bool) {
 	c.addFlight(f)
 	for f.sent < f.n && f.sendErr == nil {
 		var n int
-		if n, f.sendErr = sn.reserveCapacity(ctx, c, f); f.sendErr == nil {
+		n, f.sendErr = sn.reserveCapacity(ctx, c, f)
+		if f.sendErr == nil {
 			from := f.sent
 			f.sendErr = c.send(f, n)
 			sn.releaseCapacity(f, f.sent, from+n) // free the capacity of unsent messages

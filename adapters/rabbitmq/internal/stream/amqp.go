@@ -48,7 +48,8 @@ type value struct {
 func readValue(c *cursor) (v value) {
 	whole := c.b
 	for missing := 1; missing > 0 && !c.bad; missing-- {
-		switch v.code = c.u8(); v.code >> 4 {
+		v.code = c.u8()
+		switch v.code >> 4 {
 		case 0x0:
 			c.bad = c.bad || v.code != amqpDescribed
 			missing += 2 // the descriptor and the value

@@ -114,7 +114,8 @@ func (c *conn) linkFor(ctx context.Context, stream string, h frameHandler) (*lin
 		l.close(ctx)
 		return nil, err
 	}
-	if l.leads = l.advertises(at); l.leads {
+	l.leads = l.advertises(at)
+	if l.leads {
 		return l, nil
 	}
 	better, err := c.dialLeader(ctx, at, h)

@@ -127,7 +127,8 @@ func (f *Options) checkGuarantee(ctx context.Context, s *resources, log *cli.Wri
 		if p.To, err = declaredBoundary(ctx, f.To, s.farConn, f.destinationEntity()); err != nil {
 			return bridge.Promise{}, err
 		}
-		if p.Window = f.Window; p.Window == 0 {
+		p.Window = f.Window
+		if p.Window == 0 {
 			p.Window = s.far.Limits().Window
 		}
 		if s.box != nil && !f.Plain && !bridge.Remembers(p.To, p.Window) {

@@ -82,7 +82,8 @@ func joinAndLeave(ctx context.Context, b *bench.Bench, durations ...time.Duratio
 			return err
 		}
 		wg.Go(func() {
-			if _, errs[i] = b.Receive(ctx, r, 1, d); errs[i] == nil {
+			_, errs[i] = b.Receive(ctx, r, 1, d)
+			if errs[i] == nil {
 				b.History.Add(report.Consumer, "close", "", "a visiting receiver")
 				errs[i] = r.Close(ctx)
 			}

@@ -196,7 +196,8 @@ func (k *kafkaLink) handleRequest(b []byte) (int, proxy.Action) {
 			}
 			open.lost = i
 			k.addOpenRequest(open)
-			if k.trimmed = k.trimProduce(i, &r, frame); k.trimmed != nil {
+			k.trimmed = k.trimProduce(i, &r, frame)
+			if k.trimmed != nil {
 				return size, proxy.FlushFirst
 			}
 			return size, proxy.Forward
@@ -204,7 +205,8 @@ func (k *kafkaLink) handleRequest(b []byte) (int, proxy.Action) {
 			k.held = i
 			return size, proxy.FlushFirst
 		case fault.Error:
-			if k.partial = splitProduce(i, &r, frame, entry); k.partial != nil {
+			k.partial = splitProduce(i, &r, frame, entry)
+			if k.partial != nil {
 				return size, proxy.FlushFirst
 			}
 			if req := r.decode(); req != nil {

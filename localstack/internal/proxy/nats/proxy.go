@@ -160,7 +160,8 @@ func (n *natsLink) requestAction(f *natsFrame, raw []byte) proxy.Action {
 	if armed == nil {
 		return proxy.Forward
 	}
-	if n.copying = n.needsCopy(f, armed); n.copying {
+	n.copying = n.needsCopy(f, armed)
+	if n.copying {
 		return proxy.FlushFirst
 	}
 	op := natsOp(f)

@@ -197,7 +197,8 @@ func parseSQS(r *http.Request, body []byte) sqsRequest {
 			names.QueueName = arn[strings.LastIndexByte(arn, ':')+1:]
 		}
 	}
-	if in.queue = names.QueueName; in.queue == "" {
+	in.queue = names.QueueName
+	if in.queue == "" {
 		in.queue = names.QueueUrl[strings.LastIndexByte(names.QueueUrl, '/')+1:]
 	}
 	return in
