@@ -17,11 +17,12 @@ func TestOrderLeadsToOneMail(t *testing.T) {
 	_, err = s.DB().Exec(schema)
 	must(t, err)
 	var mails atomic.Int32
-	shop := newShop(s, func(context.Context, string, string) error { mails.Add(1); return nil })
+	newBilling(s, func(context.Context, string, string) error { mails.Add(1); return nil })
+	orders := newOrders(s)
 
 	go s.Run(ctx)
 	must(t, onceline.WaitIdle(ctx, s)) // the groups exist
-	must(t, shop.place(ctx, Order{ID: "order-17", Customer: "c4", Cents: 4200}))
+	must(t, orders.place(ctx, Order{ID: "order-17", Customer: "c4", Cents: 4200}))
 	must(t, onceline.WaitIdle(ctx, s)) // every event is done or dead
 	if mails.Load() != 1 {
 		t.Errorf("sent %d mails", mails.Load())

@@ -1,10 +1,19 @@
-// Shop is the service of docs/guides/exactly-once-effects.md. It has three topics, five handlers,
-// health checks, Prometheus metrics and a graceful shutdown.
+// Shop is the program of docs/guides/exactly-once-effects.md. Its service Orders publishes three
+// types of event on one ordered topic. Its service Billing charges them, publishes invoices back,
+// sends mail at a limited rate, and takes payments as CloudEvents. Each has health checks,
+// Prometheus metrics and a graceful shutdown.
+//
+// By default, both run in one process, without a server:
 //
 //	go run .
-//	curl -d '{"id": "order-17", "customer": "c4", "cents": 4200}' localhost:8080/orders
-//	curl -d '{"order": "order-17", "cents": 4200}' localhost:8080/payments
+//	curl -d '{"id": "order-17", "customer": "c4", "cents": 4200}' -H 'Tenant: acme' localhost:8080/orders
+//	curl -d '{"order": "order-17", "cents": 4200}' -H 'Tenant: acme' localhost:8080/payments
 //	curl localhost:9464/metrics
+//
+// With a NATS server, each can have its own process and database:
+//
+//	go run . -only billing -broker nats://127.0.0.1:4222 -database sqlite://billing.db -admin 127.0.0.1:9465
+//	go run . -only orders -broker nats://127.0.0.1:4222
 package main
 
 import (
@@ -30,18 +39,25 @@ import (
 	_ "github.com/onceline/onceline/dedup/sqlite"    // sqlite://shop.db
 )
 
+const schema = ordersSchema + ";" + billingSchema
+
 func main() {
 	databaseURL := flag.String("database", "sqlite://shop.db", "PostgreSQL or SQLite `URL`")
 	brokerURL := flag.String("broker", "mem://shop", "NATS `URL`; the default broker loses its messages at exit")
 	apiAddress := flag.String("listen", "127.0.0.1:8080", "`address` of the API")
 	adminAddress := flag.String("admin", "127.0.0.1:9464", "`address` of the health checks and metrics")
+	only := flag.String("only", "", "run only this `service`: orders or billing")
 	flag.Parse()
-	if err := run(*databaseURL, *brokerURL, *apiAddress, *adminAddress); err != nil {
+	if *only != "" && *only != "orders" && *only != "billing" {
+		log.Fatalf("-only is %q; it must be orders or billing", *only)
+	}
+
+	if err := run(*only, *databaseURL, *brokerURL, *apiAddress, *adminAddress); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(databaseURL, brokerURL, apiAddress, adminAddress string) error {
+func run(only, databaseURL, brokerURL, apiAddress, adminAddress string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	exporter, err := prometheus.New()
@@ -50,7 +66,7 @@ func run(databaseURL, brokerURL, apiAddress, adminAddress string) error {
 	}
 	otel.SetMeterProvider(metric.NewMeterProvider(metric.WithReader(exporter)))
 
-	s, err := onceline.Open(ctx, onceline.Config{Database: databaseURL, Broker: brokerURL})
+	s, err := onceline.Open(ctx, onceline.Config{Database: databaseURL, Broker: brokerURL, Middleware: []onceline.Middleware{restoreTenant}})
 	if err != nil {
 		return err
 	}
@@ -58,15 +74,21 @@ func run(databaseURL, brokerURL, apiAddress, adminAddress string) error {
 	if _, err := s.DB().ExecContext(ctx, schema); err != nil { // your own tables
 		return err
 	}
-	shop := newShop(s, logMail)
+
+	parts, ctx := errgroup.WithContext(ctx)
+	if only != "orders" {
+		newBilling(s, logMail)
+	}
+	if only != "billing" {
+		api := newOrders(s).routes()
+		parts.Go(func() error { return serve(ctx, apiAddress, api) })
+	}
 
 	admin := http.NewServeMux()
 	admin.Handle("/", s.Admin())
 	admin.Handle("/metrics", promhttp.Handler())
-	parts, ctx := errgroup.WithContext(ctx)
-	parts.Go(func() error { return s.Run(ctx) })
-	parts.Go(func() error { return serve(ctx, apiAddress, shop.routes()) })
 	parts.Go(func() error { return serve(ctx, adminAddress, admin) })
+	parts.Go(func() error { return s.Run(ctx) })
 	return parts.Wait()
 }
 
@@ -82,7 +104,7 @@ func serve(ctx context.Context, address string, h http.Handler) error {
 }
 
 // logMail stands in for the client of a mail provider.
-func logMail(_ context.Context, idempotencyKey, customer string) error {
-	log.Printf("mail an invoice to %q with Idempotency-Key %s", customer, idempotencyKey)
+func logMail(ctx context.Context, idempotencyKey, customer string) error {
+	log.Printf("mail an invoice to %q of tenant %q with Idempotency-Key %s", customer, tenantOf(ctx), idempotencyKey)
 	return nil
 }

@@ -22,14 +22,14 @@ func TestOrderIsBilledOnce(t *testing.T) {
 	_, err = s.DB().Exec(schema)
 	must(t, err)
 
-	shop := newShop(s, nil)
-	bill := shop.placed.TestHandler("billing")
+	billing := newBilling(s, nil)
+	bill := billing.placed.TestHandler("billing")
 	d := &broker.Delivery{Message: broker.Message{ID: "order-17:placed", Body: []byte(`{"id": "order-17", "cents": 4200}`)}}
 	must(t, bill(t.Context(), d))
 	must(t, bill(t.Context(), d)) // a duplicate
 	var cents int
-	must(t, s.DB().QueryRow("SELECT sum(cents) FROM ledger").Scan(&cents))
-	invoices, err := shop.invoices.TestPublished(t.Context())
+	must(t, s.DB().QueryRow("SELECT sum(cents) FROM charges").Scan(&cents))
+	invoices, err := billing.invoices.TestPublished(t.Context())
 	must(t, err)
 	if cents != 4200 || len(invoices) != 1 {
 		t.Errorf("billed %d cents, and published %v", cents, invoices)
