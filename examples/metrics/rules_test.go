@@ -257,7 +257,7 @@ func (e exported) rules(t *testing.T) (alerts []rulefmt.Rule) {
 				continue
 			}
 			of := map[string][]string{}
-			for _, name := range []string{"job", "onceline_consumer", "onceline_guard", "messaging_destination_name"} {
+			for _, name := range []string{"job", "onceline_consumer", "onceline_guard", "onceline_group", "messaging_destination_name"} {
 				if strings.Contains(r.Expr, name) {
 					of[name] = nil
 				}
