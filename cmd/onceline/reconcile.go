@@ -129,35 +129,32 @@ func (f *reconcileFlags) run(ctx context.Context, stdout, stderr io.Writer) (res
 		cli.Warn(stderr, "the producer no longer has the option Keep for %s, so its new events are not compared", f.Topic)
 	}
 
-	var restored reconcile.Restored
 	if f.restore {
-		restored, err = f.restoreMissing(ctx, comparison, stderr)
-		if err != nil {
+		if err := f.restoreMissing(ctx, comparison, stderr); err != nil {
 			return result, cli.Failed(err)
 		}
 	}
 
 	result, err = f.count(ctx, comparison, stdout, stderr)
-	if err != nil {
+	if errors.Is(err, broker.ErrNotFound) {
+		return result, err
+	} else if err != nil {
 		return result, cli.Failed(err)
 	}
 	f.explain(stderr, result)
-	if restored.Stored > 0 && result.Unknown > 0 && comparison.Group().Ordered {
-		cli.Warn(stderr, "if the broker still delivers an unknown event, it runs after the restored events of its key")
-	}
 	return result, nil
 }
 
-func (f *reconcileFlags) restoreMissing(ctx context.Context, c *reconcile.Comparison, stderr io.Writer) (r reconcile.Restored, err error) {
+func (f *reconcileFlags) restoreMissing(ctx context.Context, c *reconcile.Comparison, stderr io.Writer) error {
 	writer, err := database.OpenService(ctx, "--consumer", f.consumer, c.Group().Window)
 	if err != nil {
-		return r, err
+		return err
 	}
 	defer writer.Close()
 
-	r, err = c.Restore(ctx, writer.DB, f.repeatCalls)
+	r, err := c.Restore(ctx, writer.DB, f.repeatCalls)
 	if err != nil {
-		return r, fmt.Errorf("%w; run the command again, because restored events may block their keys until then", err)
+		return fmt.Errorf("%w; run the command again, because restored events may block their keys until then", err)
 	}
 
 	fmt.Fprintf(stderr, "Restored: %s.\n", cli.Thousands(r.Stored))
@@ -171,7 +168,10 @@ func (f *reconcileFlags) restoreMissing(ctx context.Context, c *reconcile.Compar
 		fmt.Fprintf(stderr, "Not restored: %s, because the group has or had an external handler. If the consumer's database is from a backup, "+
 			"their calls were already made. Add --repeat-calls to restore them anyway.\n", cli.Thousands(r.Calls))
 	}
-	return r, nil
+	if r.AheadOfUnknown > 0 {
+		cli.Warn(stderr, "restored events whose key has an earlier, unknown event: %s. If the broker still delivers that event, it runs after them", cli.Thousands(r.AheadOfUnknown))
+	}
+	return nil
 }
 
 // count prints the missing events and the counts.

@@ -53,6 +53,9 @@ func (a absence) isMissing() bool { return a.doubt == 0 && !a.Unsent }
 
 // Count counts each selected ID once, and changes nothing. It passes the missing events to list, in
 // the order of publishing.
+//
+// If the producer has dropped the option Keep and the period has no copy, the error is
+// [broker.ErrNotFound]. The period's events may all be lost, although nothing is missing.
 func (c *Comparison) Count(ctx context.Context, list func(kept.Event)) (Result, error) {
 	r := Result{Doubts: map[Doubt]int64{}}
 	var err error
@@ -69,6 +72,9 @@ func (c *Comparison) Count(ctx context.Context, list func(kept.Event)) (Result, 
 		}
 		return nil
 	})
+	if err == nil && !c.Keeps && r.Counts == (Counts{}) {
+		err = notFound{fmt.Errorf("the producer's database keeps no events of the topic %q in this period; give the producer's topic the option onceline.Keep", c.selection.Topic)}
+	}
 	return r, err
 }
 

@@ -20,6 +20,9 @@ type Restored struct {
 	DeadLetters int64
 	// Calls is the number of events that were left alone, because their handler may be external.
 	Calls int64
+	// AheadOfUnknown is the number of copied events whose ordered key has an unknown event, also one
+	// from before the period. If the broker still delivers that event, it runs out of order.
+	AheadOfUnknown int64
 }
 
 // restore is the state of a call of [Comparison.Restore].
@@ -31,6 +34,8 @@ type restore struct {
 	// unsentKeys has the keys of the events that were in the outbox. A later event of such a key may
 	// have been sent since, and must not overtake them.
 	unsentKeys hashSet
+	// unknownKeys has the ordered keys of the unknown events.
+	unknownKeys hashSet
 }
 
 // Restore copies the missing events into the consumer's table of failed messages. It also finishes
@@ -45,7 +50,7 @@ func (c *Comparison) Restore(ctx context.Context, consumer *dedup.DB, repeatCall
 		return Restored{}, err
 	}
 	writer.StartPipelining()
-	r := &restore{Comparison: c, writer: writer, repeatCalls: repeatCalls, unsentKeys: newHashSet()}
+	r := &restore{Comparison: c, writer: writer, repeatCalls: repeatCalls, unsentKeys: newHashSet(), unknownKeys: newHashSet()}
 
 	if c.hasSince && c.keepsOrder() {
 		if err := r.storeEarlier(ctx); err != nil {
@@ -107,7 +112,11 @@ func (r *restore) store(ctx context.Context, absences []absence) error {
 			if isOrdered {
 				r.unsentKeys.add(a.Key)
 			}
-		case !a.isMissing(), a.isUnchecked:
+		case a.doubt != 0:
+			if isOrdered {
+				r.unknownKeys.add(a.Key)
+			}
+		case a.isUnchecked:
 		case isOrdered && r.unsentKeys.has(a.Key):
 			r.unsent.add(a.ID)
 		case !r.repeatCalls && (r.Calls > 0 || r.group.External || r.earliest(a.Event).Before(r.group.CallsUntil)):
@@ -129,12 +138,15 @@ func (r *restore) store(ctx context.Context, absences []absence) error {
 			return fmt.Errorf("store the missing events: %w", err)
 		}
 
-		for _, a := range additions {
-			if a.Placement != failed.NotAdded {
-				r.Stored++
+		for i, a := range additions {
+			if a.Placement == failed.NotAdded {
+				continue
 			}
-			if a.Placement == failed.Dead {
+			r.Stored++
+			if e := messages[i].Event; a.Placement == failed.Dead {
 				r.DeadLetters++
+			} else if e.InOrder && r.unknownKeys.has(e.Key) {
+				r.AheadOfUnknown++
 			}
 		}
 	}

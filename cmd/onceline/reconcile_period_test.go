@@ -1,0 +1,103 @@
+package main
+
+import (
+	"database/sql"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	service "github.com/onceline/onceline"
+	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/internal/roster"
+)
+
+// lossyShop is a database with a producer whose events never reach the ordered group "billing".
+type lossyShop struct {
+	t        *testing.T
+	path     string
+	producer *service.Service
+	orders   *service.Topic[string]
+}
+
+func newLossyShop(t *testing.T) *lossyShop {
+	path := filepath.Join(t.TempDir(), "shop.db")
+	s, err := service.Open(t.Context(), service.Config{Database: "sqlite://" + path, Broker: "mem://lossy", Store: dedup.OpenOptions{NoMaintenance: true}})
+	must(t, err)
+	t.Cleanup(func() { s.Close() })
+	return &lossyShop{t: t, path: path, producer: s, orders: service.NewTopic[string](s, "orders", service.Ordered(), service.Keep(time.Hour))}
+}
+
+func (s *lossyShop) exec(statement string, args ...any) {
+	_, err := s.producer.DB().Exec(statement, args...)
+	must(s.t, err)
+}
+
+// lose publishes an event, and moves its copy into the past by age.
+func (s *lossyShop) lose(id, key string, age time.Duration) {
+	ctx := s.t.Context()
+	must(s.t, s.producer.InTx(ctx, func(tx *sql.Tx) error { return s.orders.Publish(ctx, tx, service.Event[string]{ID: id, Key: key}) }))
+	s.exec("DELETE FROM onceline_outbox")
+	s.exec("UPDATE onceline_kept SET due = due - ? WHERE id = ?", age.Microseconds(), []byte(id))
+}
+
+// declare records the topic with keep, and the group with a first start 20 minutes ago.
+func (s *lossyShop) declare(keep time.Duration) {
+	ctx := s.t.Context()
+	db, err := dedup.Open(ctx, "sqlite://"+s.path, dedup.OpenOptions{NoMaintenance: true})
+	must(s.t, err)
+	defer db.Close()
+	record, err := roster.Open(ctx, db, false)
+	must(s.t, err)
+
+	group := roster.Group{Topic: "orders", Name: "billing", Window: db.Window(), Options: roster.Options{Ordered: true}}
+	must(s.t, record.Declare(ctx, roster.Declarations{Topics: []roster.Topic{{Name: "orders", Keep: keep}}, Groups: []roster.Group{group}}))
+	s.exec("UPDATE onceline_declared SET first_start = first_start - ?", (20 * time.Minute).Microseconds())
+}
+
+func (s *lossyShop) reconcile(flags string) (stdout, stderr string, code int) {
+	args := []string{"reconcile", "--producer", s.path, "--consumer", s.path, "--topic", "orders", "--group", "billing"}
+	return onceline(s.t.Context(), append(args, strings.Fields(flags)...)...)
+}
+
+// A new group on Kafka or NATS still gets the events from before its first start.
+func TestRestoreWarnsIfItMayOvertakeAnUnknownEvent(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name, earlyKey, flags string
+		wantWarning           bool
+	}{
+		{"in the period", "k", "", true},
+		{"before the period", "k", "--since 10m", true},
+		{"of another key", "other", "", false},
+		{"restored too", "k", "--since 1h", false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			s := newLossyShop(t)
+			s.declare(time.Hour)
+			s.lose("early", c.earlyKey, 30*time.Minute)
+			s.lose("late", "k", 5*time.Minute)
+
+			stdout, stderr, _ := s.reconcile("--restore " + c.flags)
+			if !strings.Contains(stdout, " 0 dead, 0 missing") || strings.Contains(stderr, "warning: ") != c.wantWarning {
+				t.Errorf("want no missing event, and a warning: %t\n%s%s", c.wantWarning, stdout, stderr)
+			}
+		})
+	}
+}
+
+func TestEmptyPeriodIsNoSuccessAfterTheProducerHasDroppedKeep(t *testing.T) {
+	t.Parallel()
+	s := newLossyShop(t)
+	s.declare(0)
+	s.lose("last", "", 15*time.Minute)
+
+	stdout, stderr, code := s.reconcile("--json --since 10m")
+	if code != 2 || stdout != "" || !strings.Contains(stderr, `keeps no events of the topic "orders"`) {
+		t.Errorf("without a copy in the period: exit %d, want 2:\n%s%s", code, stdout, stderr)
+	}
+	stdout, stderr, code = s.reconcile("--json")
+	if code != 1 || !strings.Contains(stderr, "no longer has the option Keep") {
+		t.Errorf("with a copy in the period: exit %d, want 1:\n%s%s", code, stdout, stderr)
+	}
+}
