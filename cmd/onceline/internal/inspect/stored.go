@@ -105,8 +105,14 @@ func (s Stored) isInPeriod(d failed.DeadLetter) bool {
 type selection struct {
 	count     int64
 	unmatched []string // the values of --id that matched no message
-	limited   bool     // more messages match than --limit allows
+	// suggestions has the stored IDs that consist of a CloudEvent's source and an unmatched value.
+	suggestions []string
+	limited     bool // more messages match than --limit allows
 }
+
+// maxSuggestions limits the unmatched IDs that are looked up, because each lookup reads the whole
+// table. It also limits the suggestions for each of them.
+const maxSuggestions = 5
 
 // selectPages passes the selected messages to visit, oldest first, without their content, and in pages
 // that are not empty.
@@ -138,6 +144,14 @@ func (s Stored) selectPages(ctx context.Context, table *failed.Table, visit func
 		if err != nil || found.limited {
 			return found, err
 		}
+	}
+
+	for _, id := range found.unmatched[:min(len(found.unmatched), maxSuggestions)] {
+		ids, err := table.IDsEndingIn(ctx, " "+id, maxSuggestions)
+		if err != nil {
+			return found, err
+		}
+		found.suggestions = append(found.suggestions, ids...)
 	}
 	return found, nil
 }
@@ -178,12 +192,23 @@ func (s Stored) conclude(found selection) error {
 		fmt.Fprintf(s.Stderr, "onceline: stopped at --limit %d; more messages match\n", s.Limit)
 	case len(found.unmatched) > 0:
 		fmt.Fprintf(s.Stderr, "onceline: --id %s matched no message\n", cli.OneLine(cli.Join(found.unmatched)))
+		s.printSuggestions(found.suggestions)
 		fmt.Fprintln(s.Stderr, "'onceline find --id ID' shows whether it is waiting, a dead letter or done.")
 		return cli.ExitCode(report.ExitDifference)
 	case found.count == 0 && s.Reason+s.Scope.Topic+s.Scope.Group != "":
 		cli.Warn(s.Stderr, "no message matches; '%s' lists the topics, groups and reasons", reasons)
 	}
 	return nil
+}
+
+func (s Stored) printSuggestions(ids []string) {
+	var flags []string
+	for _, id := range ids {
+		flags = append(flags, fmt.Sprintf("--id %q", id))
+	}
+	if len(flags) > 0 {
+		fmt.Fprintf(s.Stderr, "A CloudEvent's ID includes its source. Did you mean %s?\n", strings.Join(flags, " or "))
+	}
 }
 
 // format returns a message as the flags request it.
