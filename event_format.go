@@ -8,11 +8,11 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/cloudevents"
+	"github.com/onceline/onceline/internal/roster"
 )
 
-// typeHeader carries the name of [Type]. It lacks [broker.ReservedPrefix], because a relay of v0.4.0
-// refuses to send a reserved header that it doesn't know.
-const typeHeader = "event-type"
+// typeHeader carries the name of [Type].
+const typeHeader = roster.TypeHeader
 
 func isTypeHeader(h broker.Header) bool { return strings.EqualFold(h.Key, typeHeader) }
 

@@ -50,7 +50,7 @@ func (s *Service) declarations() (d roster.Declarations) {
 	for name, t := range s.topics {
 		d.Topics = append(d.Topics, roster.Topic{Name: name, Keep: time.Duration(t.keep.Load())})
 		for _, g := range t.groups {
-			d.Groups = append(d.Groups, roster.Group{Topic: name, Name: g.name, Window: s.db.Window(), Options: roster.Options{
+			d.Groups = append(d.Groups, roster.Group{Topic: name, Name: g.name, Window: s.db.Window(), Types: g.router.handledTypes(), Options: roster.Options{
 				Ordered:     g.entity.Ordered,
 				External:    g.hasExternal(),
 				OwnIDs:      g.router.idFrom != nil,
@@ -58,10 +58,22 @@ func (s *Service) declarations() (d roster.Declarations) {
 				CloudEvents: g.router.format.cloudEvents,
 				HoldKey:     g.settings.holdKey,
 				NoKeyOrder:  g.settings.noKeyOrder,
+
+				IgnoreOtherTypes: g.settings.ignoreOtherTypes,
 			}})
 		}
 	}
 	return d
+}
+
+// handledTypes returns the named types that have a handler.
+func (r *router) handledTypes() (types []string) {
+	for _, h := range r.handlers {
+		if h.format.eventType != "" {
+			types = append(types, h.format.eventType)
+		}
+	}
+	return types
 }
 
 // startRecord records the service's topics and groups, and renews the record until ctx ends. It

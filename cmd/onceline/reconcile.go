@@ -81,6 +81,7 @@ unreachable.`,
 	flags.BoolVar(&f.json, "json", false, "print the five counts as a JSON object")
 	flags.BoolVar(&f.restore, "restore", false, "copy the missing events into the consumer's table of retries")
 	flags.BoolVar(&f.repeatCalls, "repeat-calls", false, "with --restore, also restore for an external handler, whose calls repeat if the consumer's database is from a backup")
+	flags.BoolVar(&f.AssumeLost, "assume-lost", false, "with --restore, for an ordered group with KeyFrom, also make dead letters of the events that may still be in the broker")
 	return cmd
 }
 
@@ -103,6 +104,8 @@ func (f *reconcileFlags) validate(cmd *cobra.Command) error {
 		return fmt.Errorf("--since %q selects no event, because --older-than leaves out the last %s", f.since, f.OlderThan)
 	case f.repeatCalls && !f.restore:
 		return errors.New("--repeat-calls needs --restore")
+	case f.AssumeLost && !f.restore:
+		return errors.New("--assume-lost needs --restore")
 	}
 	return nil
 }
@@ -167,6 +170,10 @@ func (f *reconcileFlags) restoreMissing(ctx context.Context, c *reconcile.Compar
 	if r.Calls > 0 {
 		fmt.Fprintf(stderr, "Not restored: %s, because the group has or had an external handler. If the consumer's database is from a backup, "+
 			"their calls were already made. Add --repeat-calls to restore them anyway.\n", cli.Thousands(r.Calls))
+	}
+	if r.MaybeInBroker > 0 {
+		fmt.Fprintf(stderr, "Not restored: %s, because they may still be in the broker, and the group has KeyFrom, so they could only become dead letters. "+
+			"If they are still missing when the group has no backlog, add --assume-lost.\n", cli.Thousands(r.MaybeInBroker))
 	}
 	if r.AheadOfUnknown > 0 {
 		cli.Warn(stderr, "restored events whose key has an earlier, unknown event: %s. If the broker still delivers that event, it runs after them", cli.Thousands(r.AheadOfUnknown))

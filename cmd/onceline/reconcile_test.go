@@ -68,6 +68,11 @@ func TestReconcileReportsAndRestores(t *testing.T) {
 	command(3, "1 waiting, 0 dead, 0 missing, 1 unknown\n", "Restored: 1.", "--restore --repeat-calls")
 	command(0, `{"done":0,"waiting":2,"dead":0,"missing":0,"unknown":0}`+"\n", "Restored: 1.", "--restore --repeat-calls --since 1d --json")
 
+	ownKeys := roster.Group{Topic: "orders", Name: "keyed", Window: time.Hour, Options: roster.Options{Ordered: true, OwnKeys: true}}
+	must(t, record.Declare(ctx, roster.Declarations{Topics: []roster.Topic{{Name: "orders"}}, Groups: []roster.Group{ownKeys}}))
+	command(1, "1 waiting, 0 dead, 1 missing, 0 unknown\n", "add --assume-lost", "--group keyed --since 1d --restore")
+	command(0, "1 waiting, 1 dead, 0 missing, 0 unknown\n", "Restored: 1.", "--group keyed --since 1d --restore --assume-lost")
+
 	var longest int
 	must(t, consumer.DB().QueryRow("SELECT max(seconds) FROM onceline_window").Scan(&longest))
 	if longest != 3600 {
@@ -83,6 +88,7 @@ func TestReconcileReportsAndRestores(t *testing.T) {
 	command(2, "", `the group "mail"`, "--consumer "+other)
 	command(2, "", `keeps no events of the topic "orders"`, "--producer "+billing)
 	command(2, "", "needs --restore", "--repeat-calls")
+	command(2, "", "needs --restore", "--assume-lost")
 	command(2, "", "must not be negative", "--older-than -1s")
 	command(2, "", "selects no event", "--older-than 1h --since 30m")
 	command(2, "", "selects no event", "--since=")

@@ -23,6 +23,12 @@ var errUnchecked = errors.New("the event is being restored; if 'onceline reconci
 // UncheckedResult returns the result with which [Table.Restore] stores an unchecked row.
 func UncheckedResult() Result { return Result{Err: errUnchecked, Delay: holdTime} }
 
+var errIgnored = errors.New("the consumer ignores the event's type")
+
+// IgnoredResult returns the result with which [Table.Restore] stores only the marker of a message, as
+// the consumer does for a type that it ignores. The Placement is then [NotAdded].
+func IgnoredResult() Result { return Result{Err: errIgnored} }
+
 func (h *head) isUnchecked() bool { return h.state < dead && !h.applied && h.timeLeft() > holdTime/4 }
 
 // Restore stores distinct messages together with their markers, in their order, as if the broker had
@@ -74,7 +80,7 @@ func (t *Table) restoreUnlessHeld(ctx context.Context, tx *sql.Tx, additions []*
 		case heldKeys[a.Row.keyHash]:
 			postponed = append(postponed, a)
 			unwanted = append(unwanted, a.Row.marker)
-		default:
+		case a.Result.Err != errIgnored:
 			fresh = append(fresh, a)
 		}
 	}

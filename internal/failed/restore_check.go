@@ -48,6 +48,8 @@ type checkedKey struct {
 	// count is the number of messages that have been observed. A message's rank is its number.
 	count int
 	ranks map[dedup.Marker]int // of the messages that have a row
+	// ignored has the ranks of those of them whose type the consumer ignores.
+	ignored map[int]bool
 	// pastUnchecked is set once an unchecked message has been observed.
 	pastUnchecked bool
 	// lastRun is the highest rank of a message that has begun to take effect.
@@ -88,7 +90,7 @@ func (t *Table) NextKeyCheck(ctx context.Context, consumer string) (*KeyCheck, e
 	for _, h := range rows {
 		c.rows[h.marker] = h
 		if c.keys[h.keyHash] == nil {
-			c.keys[h.keyHash] = &checkedKey{ranks: map[dedup.Marker]int{}}
+			c.keys[h.keyHash] = &checkedKey{ranks: map[dedup.Marker]int{}, ignored: map[int]bool{}}
 			c.Keys = append(c.Keys, names[h.keyHash])
 		}
 	}
@@ -128,14 +130,19 @@ func (t *Table) rowsOfKeys(keys []int64, limit int64, visit func(head)) sqlstore
 }
 
 // Published identifies a message of the producer.
-type Published struct{ ID, Key string }
+type Published struct {
+	ID, Key string
+	// Ignored is set if the consumer skips the message. It then has no effect that could be out of order.
+	Ignored bool
+}
 
 // Observe takes the next messages of the keys, in the order of publishing. Each ID may occur once
 // in all calls.
 func (c *KeyCheck) Observe(ctx context.Context, messages []Published) error {
 	type ranked struct {
-		key  *checkedKey
-		rank int
+		key     *checkedKey
+		rank    int
+		ignored bool
 	}
 	var later []dedup.Marker // they follow an unchecked message, and had no row
 	places := map[dedup.Marker]ranked{}
@@ -149,28 +156,31 @@ func (c *KeyCheck) Observe(ctx context.Context, messages []Published) error {
 		marker := markerOfID(c.consumer, m.ID)
 		if h, ok := c.rows[marker]; ok {
 			key.ranks[marker] = key.count
+			key.ignored[key.count] = m.Ignored
 			key.pastUnchecked = key.pastUnchecked || h.isUnchecked()
 		} else if key.pastUnchecked {
 			later = append(later, marker)
-			places[marker] = ranked{key, key.count}
+			places[marker] = ranked{key, key.count, m.Ignored}
 		}
 	}
 
 	// A message that is still absent can't overtake, because it will be stored behind its key.
 	found, err := c.t.settledProgressOf(ctx, later)
 	for marker, progress := range found {
-		if p := places[marker]; progress == Completed {
-			p.key.lastRun = max(p.key.lastRun, p.rank)
-		} else {
+		if p := places[marker]; progress != Completed {
 			p.key.ranks[marker] = p.rank
+			p.key.ignored[p.rank] = p.ignored
+		} else if !p.ignored {
+			p.key.lastRun = max(p.key.lastRun, p.rank)
 		}
 	}
 	return err
 }
 
 // Finish makes each unchecked row a dead letter if a later message of its key has begun to take
-// effect. It releases the others, ahead of the later messages that wait. It returns the number of dead
-// letters. With holdKey, they block their keys.
+// effect. If the consumer ignores the row's type, Finish deletes the row instead. It releases the other
+// rows, ahead of the later messages that wait. It returns the number of dead letters. With holdKey,
+// they block their keys.
 func (c *KeyCheck) Finish(ctx context.Context, holdKey bool) (deadLetters int, err error) {
 	var keys []*Row
 	for hash := range c.keys {

@@ -74,6 +74,8 @@ func (t *Table) lockQueues(ctx context.Context, session sqlstore.Session, keys [
 // checkPlan has the changes with which a [KeyCheck] ends.
 type checkPlan struct {
 	released, overtaken, orderLost []dedup.Marker
+	// skipped has the overtaken rows of ignored types. They are deleted, and their markers stay.
+	skipped []dedup.Marker
 	// demoted has the scheduled rows that become blocked, so that the oldest row can be scheduled.
 	demoted []dedup.Marker
 	// appended has the rows that get a new seq, in this order.
@@ -96,7 +98,7 @@ func (p *checkPlan) addKey(c *KeyCheck, key *checkedKey, q *queue, holdKey bool)
 	}
 	lastRun := key.lastRun
 	for marker, rank := range key.ranks {
-		if !waiting[marker] { // it is running, or has finished since it was observed
+		if !waiting[marker] && !key.ignored[rank] { // it is running, or has finished since it was observed
 			lastRun = max(lastRun, rank)
 		}
 	}
@@ -119,7 +121,7 @@ func (p *checkPlan) addKey(c *KeyCheck, key *checkedKey, q *queue, holdKey bool)
 		if before := c.rows[h.marker]; !h.isUnchecked() || !before.isUnchecked() {
 			continue
 		}
-		isDead := p.decide(h.marker, key.ranks[h.marker], lastRun)
+		isDead := p.decide(h.marker, key, lastRun)
 		if isDead && holdKey {
 			placed = append(placed, placedRow{head: h, rank: rank, isNewHold: true})
 		}
@@ -128,10 +130,13 @@ func (p *checkPlan) addKey(c *KeyCheck, key *checkedKey, q *queue, holdKey bool)
 }
 
 // decide plans the change of an unchecked row, and reports whether it becomes a dead letter.
-func (p *checkPlan) decide(marker dedup.Marker, rank, lastRun int) (isDead bool) {
-	switch {
+func (p *checkPlan) decide(marker dedup.Marker, key *checkedKey, lastRun int) (isDead bool) {
+	switch rank := key.ranks[marker]; {
 	case rank == 0:
 		p.orderLost = append(p.orderLost, marker)
+	case rank < lastRun && key.ignored[rank]:
+		p.skipped = append(p.skipped, marker)
+		return false
 	case rank < lastRun:
 		p.overtaken = append(p.overtaken, marker)
 	default:
@@ -189,6 +194,9 @@ func (p *checkPlan) statements(t *Table) (statements []sqlstore.Statement) {
 	update(p.released, func(*builder) string { return sqlReleased })
 	update(p.overtaken, makeDead(errOvertaken))
 	update(p.orderLost, makeDead(errOrderLost))
+	for part := range slices.Chunk(p.skipped, maxList) {
+		statements = append(statements, t.deleteRows(part, "state < "+sqlDead))
+	}
 
 	for _, r := range p.appended {
 		if r.isNewHold {

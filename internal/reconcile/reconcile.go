@@ -24,6 +24,9 @@ type Request struct {
 	// Since, if positive, leaves out the older events. The events from before the group's first start
 	// can then be missing.
 	Since time.Duration
+	// AssumeLost states that the broker has none of the missing events. It matters only to the restore
+	// of an ordered group with its own keys.
+	AssumeLost bool
 }
 
 // Comparison compares the events of a period that is fixed when it is created.
@@ -34,6 +37,8 @@ type Comparison struct {
 	producer  *kept.Table
 	selection kept.Selection
 	hasSince  bool
+
+	assumeLost bool
 
 	consumer string
 	table    *failed.Table
@@ -49,7 +54,7 @@ type Comparison struct {
 // New prepares a comparison. If the producer's database doesn't keep the topic, or the consumer's
 // doesn't know the group, the error is [broker.ErrNotFound].
 func New(ctx context.Context, producer, consumer *dedup.DB, r Request) (*Comparison, error) {
-	c := &Comparison{consumer: failed.Consumer(r.Topic, r.Group), hasSince: r.Since > 0, unsent: newHashSet()}
+	c := &Comparison{consumer: failed.Consumer(r.Topic, r.Group), hasSince: r.Since > 0, assumeLost: r.AssumeLost, unsent: newHashSet()}
 	c.selection.Topic = r.Topic
 	if err := c.openProducer(ctx, producer); err != nil {
 		return nil, fmt.Errorf("the producer's database: %w", err)

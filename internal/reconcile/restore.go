@@ -20,6 +20,9 @@ type Restored struct {
 	DeadLetters int64
 	// Calls is the number of events that were left alone, because their handler may be external.
 	Calls int64
+	// MaybeInBroker is the number of events that were left alone, because the group has its own keys
+	// and nothing proves their loss.
+	MaybeInBroker int64
 	// AheadOfUnknown is the number of copied events whose ordered key has an unknown event, also one
 	// from before the period. If the broker still delivers that event, it runs out of order.
 	AheadOfUnknown int64
@@ -102,7 +105,7 @@ func (r *restore) storeEarlier(ctx context.Context) error {
 }
 
 // store copies the missing ones of some absences.
-func (r *restore) store(ctx context.Context, absences []absence) error {
+func (r *restore) store(ctx context.Context, absences []absence) (err error) {
 	var events []kept.Event
 	for _, a := range absences {
 		isOrdered := a.InOrder && r.keepsOrder()
@@ -123,6 +126,13 @@ func (r *restore) store(ctx context.Context, absences []absence) error {
 			r.Calls++ // the later events must not overtake this one, so they are left alone too
 		default:
 			events = append(events, a.Event)
+		}
+	}
+
+	if r.group.OwnKeys && r.keepsOrder() && !r.assumeLost {
+		events, err = r.withoutPossibleBacklog(ctx, events)
+		if err != nil {
+			return err
 		}
 	}
 
@@ -162,6 +172,8 @@ func (r *restore) additionOf(m kept.Message) *failed.Addition {
 	case r.group.NoKeyOrder:
 		a.Row.WithoutKeyOrder()
 	case !r.group.Ordered || !m.Event.InOrder:
+	case r.group.OwnKeys && r.isIgnored(m):
+		a.Result = failed.IgnoredResult()
 	case r.group.OwnKeys:
 		a.Result = failed.OwnKeyResult(r.group.HoldKey)
 	default:
@@ -179,13 +191,18 @@ func (r *restore) checkKeys(ctx context.Context) error {
 			return err
 		}
 
+		// A replica records its types before it handles one, and the keys are blocked by now.
+		if err := r.readGroup(ctx); err != nil {
+			return err
+		}
+
 		for events, err := range r.producer.OfKeys(ctx, r.selection.Topic, check.Keys) {
 			if err != nil {
 				return err
 			}
-			published := make([]failed.Published, len(events))
-			for i, e := range events {
-				published[i] = failed.Published{ID: e.ID, Key: e.Key}
+			published, err := r.published(ctx, events)
+			if err != nil {
+				return err
 			}
 			if err := check.Observe(ctx, published); err != nil {
 				return err

@@ -35,6 +35,8 @@ type Group struct {
 	Options
 	// Window is how long the group's markers are kept.
 	Window time.Duration
+	// Types are the event types that have a handler. A replica's types are added to the recorded ones.
+	Types []string
 
 	// Declare ignores the other fields. They are times by the database's clock.
 
@@ -45,6 +47,9 @@ type Group struct {
 	// A replica with OwnIDs may have handled the events from before OwnIDsUntil, and one with External
 	// those from before CallsUntil. While the option is set, that applies to all events.
 	OwnIDsUntil, CallsUntil time.Time
+	// A replica without IgnoreOtherTypes, or without a record, may have handled the events from before
+	// AllTypesUntil.
+	AllTypesUntil time.Time
 }
 
 // Options has the options of a group that the commands must honour.
@@ -56,12 +61,14 @@ type Options struct {
 	CloudEvents bool
 	HoldKey     bool
 	NoKeyOrder  bool
+
+	IgnoreOtherTypes bool
 }
 
 // byName maps the stored name of each option to its field.
 func (o *Options) byName() map[string]*bool {
 	return map[string]*bool{"ordered": &o.Ordered, "external": &o.External, "own-ids": &o.OwnIDs, "own-keys": &o.OwnKeys,
-		"cloudevents": &o.CloudEvents, "hold-key": &o.HoldKey, "no-key-order": &o.NoKeyOrder}
+		"cloudevents": &o.CloudEvents, "hold-key": &o.HoldKey, "no-key-order": &o.NoKeyOrder, "ignore-other-types": &o.IgnoreOtherTypes}
 }
 
 func (o Options) encode() string {
@@ -111,16 +118,18 @@ type declaredRow struct {
 	topic, group, options                  string
 	firstStart, renewed, retention         int64
 	completeSince, ownIDsUntil, callsUntil int64
+	allTypesUntil                          int64
+	types                                  string // in a row that is being written, only the new ones
 }
 
-const declaredColumns = "topic, group_name, options, first_start, renewed, retention, complete_since, own_ids_until, calls_until"
+const declaredColumns = "topic, group_name, options, first_start, renewed, retention, complete_since, own_ids_until, calls_until, all_types_until, types"
 
 func (d *declaredRow) fields() []any {
-	return []any{&d.topic, &d.group, &d.options, &d.firstStart, &d.renewed, &d.retention, &d.completeSince, &d.ownIDsUntil, &d.callsUntil}
+	return []any{&d.topic, &d.group, &d.options, &d.firstStart, &d.renewed, &d.retention, &d.completeSince, &d.ownIDsUntil, &d.callsUntil, &d.allTypesUntil, &d.types}
 }
 
 func (d *declaredRow) values() []any {
-	return []any{d.topic, d.group, d.options, d.firstStart, d.renewed, d.retention, d.completeSince, d.ownIDsUntil, d.callsUntil}
+	return []any{d.topic, d.group, d.options, d.firstStart, d.renewed, d.retention, d.completeSince, d.ownIDsUntil, d.callsUntil, d.allTypesUntil, d.types}
 }
 
 func compareRows(a, b declaredRow) int {
@@ -154,7 +163,8 @@ func (r *Roster) Declared(ctx context.Context) (all Declarations, err error) {
 		}
 		all.Groups = append(all.Groups, Group{Topic: d.topic, Name: d.group, Options: decodeOptions(d.options), Window: retention,
 			FirstStart: time.UnixMicro(d.firstStart), CompleteSince: time.UnixMicro(e.completeSince(d)),
-			OwnIDsUntil: time.UnixMicro(d.ownIDsUntil), CallsUntil: time.UnixMicro(d.callsUntil)})
+			OwnIDsUntil: time.UnixMicro(d.ownIDsUntil), CallsUntil: time.UnixMicro(d.callsUntil),
+			Types: decodeTypes(d.types), AllTypesUntil: time.UnixMicro(d.allTypesUntil)})
 	}
 	return all, nil
 }
@@ -191,6 +201,7 @@ func (r *Roster) Declare(ctx context.Context, own Declarations) error {
 	for _, g := range own.Groups {
 		old, exists := findRow(stored, g.Topic, g.Name)
 		d := groupRow(g, decodeOptions(old.options), e.now)
+		d.types = encodeNewTypes(g.Types, old.types)
 		if exists {
 			d.completeSince = e.completeSince(old)
 		} else {
@@ -231,23 +242,29 @@ func groupRow(g Group, old Options, now int64) declaredRow {
 		return 0
 	}
 	return declaredRow{topic: g.Topic, group: g.Name, options: g.Options.encode(), firstStart: now, renewed: now, retention: g.Window.Microseconds(),
-		ownIDsUntil: until(g.OwnIDs, old.OwnIDs), callsUntil: until(g.External, old.External)}
+		ownIDsUntil: until(g.OwnIDs, old.OwnIDs), callsUntil: until(g.External, old.External),
+		allTypesUntil: until(!g.IgnoreOtherTypes, !old.IgnoreOtherTypes)}
 }
 
-// writeRows inserts rows or merges them into the stored ones. The times only grow, so the order of
-// concurrent replicas doesn't matter for them.
+// writeRows inserts rows or merges them into the stored ones. The times and the types only grow, so
+// the order of concurrent replicas doesn't matter for them.
 func (r *Roster) writeRows(ctx context.Context, tx *sql.Tx, rows []declaredRow) error {
 	dialect := map[sqlstore.Dialect]*strings.Replacer{
 		sqlstore.Postgres: strings.NewReplacer("{merge}", "ON CONFLICT (topic, group_name) DO UPDATE SET", "old.", declaredTable+".", "new(", "(excluded."),
 		sqlstore.SQLite:   strings.NewReplacer("{merge}", "ON CONFLICT (topic, group_name) DO UPDATE SET", "old.", "", "new(", "(excluded.", "greatest(", "max("),
 		sqlstore.MySQL:    strings.NewReplacer("{merge}", "ON DUPLICATE KEY UPDATE", "old.", "", "new(", "VALUES("),
 	}[r.store.Dialect]
+	appendTypes := "old.types || new(types)"
+	if r.store.Dialect == sqlstore.MySQL {
+		appendTypes = "concat(old.types, new(types))"
+	}
 	// MySQL assigns from left to right, so the retention changes last.
 	merge := dialect.Replace(" {merge} complete_since = greatest(old.complete_since, new(complete_since), new(renewed) - old.retention), " +
 		"own_ids_until = greatest(old.own_ids_until, new(own_ids_until)), calls_until = greatest(old.calls_until, new(calls_until)), " +
+		"all_types_until = greatest(old.all_types_until, new(all_types_until)), types = " + appendTypes + ", " +
 		"renewed = new(renewed), options = new(options), retention = new(retention)")
 
-	const tuple = "(?, ?, ?, ?, ?, ?, ?, ?, ?)"
+	const tuple = "(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
 	for part := range slices.Chunk(rows, 200) {
 		var args []any
 		for _, d := range part {

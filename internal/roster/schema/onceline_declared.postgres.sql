@@ -9,5 +9,7 @@ CREATE TABLE IF NOT EXISTS {table} (
 	complete_since bigint NOT NULL, -- older markers may have expired under an earlier retention
 	own_ids_until bigint NOT NULL,
 	calls_until bigint NOT NULL,
+	all_types_until bigint NOT NULL,
+	types text COLLATE "C" NOT NULL, -- that have ever had a handler, each URL-encoded and followed by a comma
 	PRIMARY KEY (topic, group_name)
 );

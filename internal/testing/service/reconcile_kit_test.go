@@ -69,10 +69,15 @@ func (y *system) shareStore() *dedup.DB {
 
 // consume starts a consumer with options for its topic, and waits for its record.
 func (p *pair) consume(declare func(orders *onceline.Topic[string]), options ...onceline.TopicOption) replica {
-	began := time.Now().UnixMicro()
 	s := p.open()
 	orders := onceline.NewTopic[string](s, "orders", options...)
 	declare(orders)
+	return p.runConsumer(s, orders)
+}
+
+// runConsumer runs a service that has the group, and waits for its record.
+func (p *pair) runConsumer(s *onceline.Service, orders *onceline.Topic[string]) replica {
+	began := time.Now().UnixMicro()
 	r := replica{s, orders, p.run(s)}
 	p.awaitRows(1, fmt.Sprint("onceline_declared WHERE group_name = 'billing' AND renewed >= ", began))
 	time.Sleep(50 * time.Millisecond) // more than the error in comparing the databases' clocks

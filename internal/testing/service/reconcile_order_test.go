@@ -225,7 +225,7 @@ func TestGroupWithItsOwnKeysGetsThemAndIsNotReorderedSilently(t *testing.T) {
 			onceline.Ordered(), onceline.KeyFrom(func(m *broker.Message) string { return "of " + m.ID }))
 		p.lose("k-1", "keyless")
 
-		p.restore(everything)
+		p.restore(reconcile.Request{AssumeLost: true})
 		p.drain()
 		equal(p.T, "dead letters", p.deadIDs(r, "KeyFrom"), "k-1")
 		p.redrive(r)
