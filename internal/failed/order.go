@@ -36,7 +36,10 @@ func (h *head) timeLeft() time.Duration {
 func (b *builder) heads(query string, visit func(head)) sqlstore.Statement {
 	var h head
 	into := []any{markerColumn{&h.marker}, &h.keyHash, &h.seq, &h.token, &h.state, &h.attempts, &h.starts, &h.wait, &h.applied, &h.untried}
-	return b.query(query, into, func() { visit(h) })
+	return b.query(query, into, func() {
+		h.seq = max(h.seq, -h.seq) // see [Table.insertHoldsAt]
+		visit(h)
+	})
 }
 
 // oldestOfKeys returns the statements that find each key's oldest row in a state, and put it into
@@ -56,10 +59,20 @@ func (t *Table) oldestOfKeys(keys []int64, state string, found map[int64]head) [
 		query = "SELECT h.* FROM unnest(" + b.numberArray(len(keys), func(i int) int64 { return keys[i] }) + ") k (hash), LATERAL (" + oldest("k.hash") + ") h"
 	case state == sqlScheduled: // a key has only one such row
 		query = "SELECT " + headColumns + " FROM " + t.by(keyIndex) + " WHERE state = " + sqlScheduled + " AND key_hash " + b.inNumbers(keys)
+	case t.dialect == sqlstore.SQLite:
+		query = join(len(keys), " UNION ALL ", func(i int) string { return "SELECT * FROM (" + oldestOnSQLite(b.number(keys[i]), state) + ") h" })
 	default:
 		query = join(len(keys), " UNION ALL ", func(i int) string { return "SELECT * FROM (" + oldest(b.number(keys[i])) + ") h" })
 	}
 	return []sqlstore.Statement{b.heads(query, func(h head) { found[h.keyHash] = h })}
+}
+
+// oldestOnSQLite returns the query for a key's row whose seq is nearest to zero, because a hold can
+// have a negative one. Unlike ORDER BY abs(seq) over all rows of the key, it reads only two.
+func oldestOnSQLite(key, state string) string {
+	rows := " FROM {table} WHERE key_hash = " + key + " AND state = " + state
+	return "SELECT " + headColumns + " FROM {table} WHERE seq IN ((SELECT min(seq)" + rows + " AND seq > 0), (SELECT max(seq)" + rows + " AND seq < 0))" +
+		" ORDER BY abs(seq) LIMIT 1"
 }
 
 // keysOf returns the distinct hashes of the rows' keys.

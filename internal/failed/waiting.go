@@ -281,6 +281,8 @@ func (t *Table) changeStatements(rows []*Row, heads map[dedup.Marker]head, c Cha
 
 // insertHoldsAt returns the statement that inserts each hold at the place of its dead letter, which
 // has the given seq. At the end of its key's queue, a hold would let the later messages run first.
+//
+// On SQLite, seq is unique, so a hold gets the negated seq, and its absolute value is its place.
 func (t *Table) insertHoldsAt(holds []newRow, seqs []int64) sqlstore.Statement {
 	b := t.build()
 	insert := strings.Replace(insertText, "(", "(seq, ", 1)
@@ -290,7 +292,7 @@ func (t *Table) insertHoldsAt(holds []newRow, seqs []int64) sqlstore.Statement {
 
 	return b.statement(insert + "VALUES " + join(len(holds), ", ", func(i int) string {
 		seq := seqs[i]
-		if t.dialect == sqlstore.SQLite { // seq is unique there, so the hold goes ahead of all rows
+		if t.dialect == sqlstore.SQLite {
 			seq = -seq
 		}
 		values := holds[i].values()

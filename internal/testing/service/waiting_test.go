@@ -150,6 +150,38 @@ func TestGivenUpEventHoldsItsKeyAtItsOwnPlace(t *testing.T) {
 	})
 }
 
+func TestGivenUpEventDoesNotHoldTheEarlierEventsOfItsKey(t *testing.T) {
+	onEachStore(t, func(y *system) {
+		var fixed atomic.Bool
+		r := y.start(failUntil(&fixed), hourlyRetries, onceline.HoldKey())
+		letters := r.DeadLetters()
+		y.publish(r, "a-0", "a-1", "a-2", "a-3", "a-4", "a-5")
+		y.awaitIdleRows(6)
+
+		y.change(letters.GiveUp, onceline.DeadLetterFilter{ID: "a-2"}, 1)
+		y.change(letters.GiveUp, onceline.DeadLetterFilter{ID: "a-4"}, 1)
+		equal(y.T, "an event before the holds", y.find(r.Service, "a-1"), "orders/billing blocked behind a-0")
+
+		awaitHold := func(id string) {
+			y.await("the hold of "+id, func() bool {
+				return slices.Equal(y.find(r.Service, "a-5"), []string{"orders/billing blocked behind " + id})
+			})
+		}
+		fixed.Store(true)
+		y.change(letters.Retry, onceline.DeadLetterFilter{Waiting: true, ID: "a-0"}, 1)
+		awaitHold("a-2")
+		equal(y.T, "effects before the first hold", y.applied("a"), "a-0", "a-1")
+
+		y.change(letters.Retry, onceline.DeadLetterFilter{ID: "a-2"}, 1)
+		awaitHold("a-4")
+		equal(y.T, "effects before the second hold", y.applied("a"), "a-0", "a-1", "a-2", "a-3")
+
+		y.change(letters.Delete, onceline.DeadLetterFilter{ID: "a-4"}, 1)
+		y.awaitRows(0, waitingRows)
+		equal(y.T, "effects", y.applied("a"), "a-0", "a-1", "a-2", "a-3", "a-5")
+	})
+}
+
 func TestRunningEventIsLeftAlone(t *testing.T) {
 	onEachStore(t, func(y *system) {
 		var calls atomic.Int64
