@@ -184,7 +184,7 @@ func (f *pauseFlags) pause(ctx context.Context, r pauseRun) error {
 	}
 
 	if replicas == 0 {
-		fmt.Fprintf(r.stdout, "paused %s; no replica is running\n", r.target)
+		fmt.Fprintf(r.stdout, "paused %s; no replica is running it\n", r.target)
 	} else {
 		fmt.Fprintf(r.stdout, "paused %s; replicas that have confirmed it: %d\n", r.target, replicas)
 	}
@@ -255,6 +255,10 @@ func (f *pauseFlags) resume(ctx context.Context, r pauseRun) error {
 		fmt.Fprintf(r.stdout, "resumed %s\n", r.target)
 	default:
 		fmt.Fprintf(r.stdout, "%s was not paused\n", r.target)
+	}
+	if len(result.Unchecked) > 0 {
+		cli.Warn(r.stderr, "the given databases have no group of these topics, so their consumers were not checked: %s. "+
+			"If the broker has changed, pause again, and resume with the consumers' databases too", cli.Join(result.Unchecked))
 	}
 	for _, t := range result.Remaining {
 		fmt.Fprintf(r.stdout, "%s has its own pause, which stays\n", t)

@@ -176,6 +176,18 @@ func TestResumeRefusesARelayThatHasTheOldBroker(t *testing.T) {
 	p.awaitCount(0, "onceline_pauses")
 }
 
+func TestResumeWarnsIfItSeesNoGroupOfATopic(t *testing.T) {
+	t.Parallel()
+	nats, _ := startEmulator(t, "nats")
+	r := newTrader(t, "shop", "billing", newSQLiteURL(t))
+	r.task.Broker = nats
+	r.startReplica()
+
+	flags := []string{"--sending", "--all", "--database", r.task.Database}
+	expect(t, 0, "paused", append([]string{"pause"}, flags...)...)
+	expect(t, 0, "no group of these topics, so their consumers were not checked: shop.events.", append([]string{"resume", "--wait", "1m"}, flags...)...)
+}
+
 func TestPauseClaimsNoSuccessForARelayThatMayOnlyUseTheOutbox(t *testing.T) {
 	t.Parallel()
 	nats, _ := startEmulator(t, "nats")

@@ -18,6 +18,8 @@ type Resumed struct {
 	WasPaused bool
 	// Hazards has the reasons for which sending could lose events. Without force, nothing has changed.
 	Hazards []string
+	// Unchecked has the resumed topics of which no database has a group. Their consumers may not be ready.
+	Unchecked []string
 	// Remaining has the other pauses that cover the target, or that the target covers.
 	Remaining []Target
 }
@@ -57,6 +59,9 @@ func Resume(ctx context.Context, t Target, force bool, databases ...*Live) (r Re
 		if hazards := hazardsOf(topic, states); hazards != nil {
 			unsafe = append(unsafe, topic)
 			r.Hazards = append(r.Hazards, hazards...)
+		}
+		if !slices.ContainsFunc(states, func(s *State) bool { return s.hasGroupOf(topic) }) {
+			r.Unchecked = append(r.Unchecked, topic)
 		}
 	}
 	if r.WasPaused && t.IsSending() && slices.ContainsFunc(states, func(s *State) bool { return s.Outsiders.Ignore(t) }) {
@@ -147,6 +152,11 @@ func hazardsOf(topic string, states []*State) (hazards []string) {
 // isDeclared is like [State.IsRunning], but ignores "onceline relay".
 func (s *State) isDeclared(t Target) bool {
 	return slices.ContainsFunc(s.Replicas, func(r Replica) bool { return !r.IsRelay && r.Runs(t) })
+}
+
+// hasGroupOf reports whether the database knows a group of the topic.
+func (s *State) hasGroupOf(topic string) bool {
+	return slices.ContainsFunc(s.Targets(), func(t Target) bool { return t.Topic == topic && !t.IsSending() })
 }
 
 // summarize joins the first few of many texts.
