@@ -136,4 +136,24 @@ func TestCommandsHonourTheRecordedGroupsAndPauses(t *testing.T) {
 	w.run(0, "orders/billing is paused", "dead-letters redrive --waiting --id b0")
 	w.run(0, "because of HoldKey", "dead-letters give-up --id b0")
 	w.run(0, "waits for: b0", "find --id b1")
+	w.run(0, "orders/billing is paused", "dead-letters reasons --waiting")
+	w.run(0, "orders/billing is paused", "dead-letters redrive --id b0")
+}
+
+func TestReasonsNamesAGroupThatNoReplicaHandles(t *testing.T) {
+	t.Parallel()
+	w := newWaitingDatabase(t)
+	_, err := w.db.SQL.ExecContext(t.Context(), "UPDATE onceline_failed SET due = due - ? WHERE attempts > 0", (2 * time.Hour).Microseconds())
+	w.check(err)
+
+	stdout := w.run(0, "orders/billing has overdue messages, and no running replica", "dead-letters reasons --waiting --json")
+	if strings.Contains(stdout, "overdue") {
+		t.Errorf("the warning is part of the JSON output: %s", stdout)
+	}
+}
+
+func TestFindWarnsAboutAnUnknownGroup(t *testing.T) {
+	t.Parallel()
+	w := newWaitingDatabase(t)
+	w.run(1, `the database knows no group "biling"`, "find --id a1 --group biling")
 }

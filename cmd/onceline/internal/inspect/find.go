@@ -40,6 +40,9 @@ func (f Find) Run(ctx context.Context, table *failed.Table, stdout, stderr io.Wr
 			fmt.Fprintf(stdout, "%s", f.render(s))
 		}
 	}
+	if f.Group != "" && !slices.ContainsFunc(all, func(s find.Status) bool { return s.Group == f.Group }) {
+		cli.Warn(stderr, "the database knows no group %q; to look in it all the same, add --topic", f.Group)
+	}
 	if slices.ContainsFunc(all, find.Status.IsKnown) {
 		return nil
 	}

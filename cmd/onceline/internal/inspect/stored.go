@@ -59,10 +59,13 @@ func (s Stored) Run(ctx context.Context, table *failed.Table, command string) er
 	if s.DryRun {
 		past = "would " + command
 	}
-	return s.scan(ctx, table, s.Stdout, past, func(page []failed.DeadLetter) (int, error) {
+
+	consumers := map[string]bool{}
+	err := s.scan(ctx, table, s.Stdout, past, func(page []failed.DeadLetter) (int, error) {
 		var seqs []int64
 		for _, d := range page {
 			seqs = append(seqs, d.Seq)
+			consumers[failed.Consumer(d.Topic, d.Group)] = true
 			if s.DryRun {
 				s.printPlan(past, d)
 			}
@@ -75,6 +78,11 @@ func (s Stored) Run(ctx context.Context, table *failed.Table, command string) er
 		defer cancel()
 		return change(ctx, failed.Filter{Seqs: seqs}, nil)
 	})
+
+	if command == "redrive" {
+		s.warnAboutIdleGroups(ctx, table, consumers)
+	}
+	return err
 }
 
 // printPlan prints the line of a dry run for one message.
@@ -261,7 +269,16 @@ func (s Stored) printReasons(ctx context.Context, table *failed.Table) error {
 		line, _ := json.Marshal(map[string]any{"count": c.Count, "topic": c.Topic, "group": c.Group, "reason": c.Reason}) // these types can't fail
 		fmt.Fprintf(s.Stdout, "%s\n", cli.EscapeControls(line))
 	}
-	return columns.Flush()
+	if err := columns.Flush(); err != nil || !s.Scope.Waiting {
+		return err
+	}
+
+	consumers := map[string]bool{}
+	for _, c := range counts {
+		consumers[failed.Consumer(c.Topic, c.Group)] = true
+	}
+	s.warnAboutIdleGroups(ctx, table, consumers)
+	return nil
 }
 
 func (s Stored) correct(ctx context.Context, table *failed.Table) error {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"github.com/onceline/onceline/cmd/onceline/internal/cli"
@@ -104,6 +105,23 @@ func (s Stored) warnAboutGroup(consumer string, g find.Group, action failed.Acti
 		cli.Warn(s.Stderr, "%s has overdue messages, and no running replica has recorded a handler for it", consumer)
 	case action == failed.GiveUp && !g.Recorded:
 		cli.Warn(s.Stderr, "the database has no record of the options of %s, so its keys continue even if it has HoldKey", consumer)
+	}
+}
+
+// warnAboutIdleGroups warns about each of the consumers whose waiting messages don't run. The warnings
+// are optional, so it ignores the tables that it can't read.
+func (s Stored) warnAboutIdleGroups(ctx context.Context, table *failed.Table, consumers map[string]bool) {
+	if len(consumers) == 0 {
+		return
+	}
+	survey, err := find.Finder{Table: table}.Survey(ctx)
+	if err != nil {
+		return
+	}
+
+	for _, consumer := range slices.Sorted(maps.Keys(consumers)) {
+		topic, name, _ := strings.Cut(consumer, "/")
+		s.warnAboutGroup(consumer, survey.Group(topic, name), failed.RunNow)
 	}
 }
 
