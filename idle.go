@@ -18,7 +18,7 @@ import (
 // Call it before the first event too, because most brokers give a group only later events.
 //
 // If ctx ends first, the error wraps its cause and names the work that is left. If a service has
-// stopped, the error is [broker.ErrClosed].
+// stopped, the error is [broker.ErrClosed], and wraps the error that [Service.Run] has returned.
 //
 // Pub/Sub and RabbitMQ queues can't show that a group has received everything. There WaitIdle may miss
 // a message that none of the services has sent, or that goes to a group with [IDFrom].
@@ -98,10 +98,14 @@ func (s *Service) checkRunning() error {
 	switch {
 	case s.invalid != nil:
 		return errors.Join(errServiceStopped, s.invalid)
-	case s.closed, s.stop != nil && s.stopping.Err() != nil:
+	case s.runErr != nil:
+		return fmt.Errorf("%w: %w", errServiceStopped, s.runErr)
+	case s.closed, s.hasRun:
 		return errServiceStopped
 	case s.stop == nil:
 		return errors.New("a service's Run has not been called")
+	case s.stopping.Err() != nil: // the next check may find the error of Run
+		return errors.New("a service is stopping")
 	}
 
 	for name, t := range s.topics {

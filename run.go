@@ -48,6 +48,14 @@ func (s *Service) Run(ctx context.Context) error {
 		return err
 	}
 	defer s.running.Done()
+
+	err := s.runParts(ctx)
+	s.endRun(err)
+	return err
+}
+
+// runParts runs the relays, the groups and the background work until ctx ends.
+func (s *Service) runParts(ctx context.Context) error {
 	var groups []*group
 	for _, t := range s.topics {
 		groups = append(groups, t.groups...)
@@ -109,6 +117,14 @@ func (s *Service) beginRun(ctx context.Context, stop context.CancelCauseFunc) er
 	s.stop = stop
 	s.running.Add(1)
 	return nil
+}
+
+// endRun records the result of Run for [WaitIdle].
+func (s *Service) endRun(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.hasRun = true
+	s.runErr = err
 }
 
 // start runs a part of the service. Its error ends Run.

@@ -94,6 +94,8 @@ type Service struct {
 	topics  map[string]*topic
 	invalid error                   // the errors of NewTopic and Handle
 	stop    context.CancelCauseFunc // ends Run; nil until Run is called
+	hasRun  bool                    // Run has ended
+	runErr  error                   // the result of Run
 	console *console.Console        // nil until Admin is called
 	closed  bool
 }
