@@ -44,6 +44,8 @@ func Test(t *testing.T, target Target, options ...func(*Options)) {
 				t.Errorf("undeclared; if this is right, declare:\n%s", declaration(f))
 			case f.Verdict.Class() == report.Uncounted:
 				t.Skipf("%s: %s", f.Verdict.Words(), f.Reason)
+			case f.Verdict.Fails() && f.Observed == "":
+				t.Errorf("%s: %s\n%s", f.Verdict.Words(), f.Reason, formatEvidence(f))
 			case f.Verdict.Fails():
 				t.Errorf("%s: declared %s, observed %s: %s\n%s", f.Verdict.Words(), f.Declared, f.Observed, f.Reason, formatEvidence(f))
 			default:

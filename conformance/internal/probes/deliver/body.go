@@ -38,7 +38,11 @@ func probeBody(ctx context.Context, b *bench.Bench) error {
 	for i := range 512 {
 		all = append(all, byte(i))
 	}
-	random := make([]byte, 64<<10)
+	size := 64 << 10
+	if limit := e.Pub.Limits().Body; limit > 0 {
+		size = min(size, limit/2) // the limit may count the ID and the encoding too
+	}
+	random := make([]byte, size)
 	for i := range random {
 		random[i] = byte(b.Rand.Uint32())
 	}
