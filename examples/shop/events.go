@@ -47,6 +47,6 @@ func newTopics(s *onceline.Service) topics {
 		shipped:   onceline.NewTopic[Shipment](s, "shop.orders", onceline.Ordered(), onceline.Type("shipped"), keep),
 		cancelled: onceline.NewTopic[Cancellation](s, "shop.orders", onceline.Ordered(), onceline.Type("cancelled"), keep),
 		invoices:  onceline.NewTopic[Order](s, "shop.invoices", keep),
-		payments:  onceline.NewTopic[Payment](s, "shop.payments", onceline.CloudEvents(), keep),
+		payments:  onceline.NewTopic[Payment](s, "shop.payments", onceline.CloudEvents(), onceline.Type("paid"), keep),
 	}
 }
