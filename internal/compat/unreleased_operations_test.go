@@ -30,7 +30,7 @@ func init() { laterStoreTests = append(laterStoreTests, operatedService) }
 func operatedService(t *testing.T, d database) {
 	t.Run("writes an operator's work", func(t *testing.T) {
 		_, db, dump := d.open(t, nil)
-		leaveOperatorsWork(t, db, "mem://operated-"+d.name)
+		leaveOperatorsWork(t, db)
 
 		if *record != "" {
 			recordFile(t, "operated-"+d.fixture, dump())
@@ -56,9 +56,9 @@ func operatedService(t *testing.T, d database) {
 // inACentury is the year 2128 in microseconds. Only holds and unchecked rows are due later.
 const inACentury = "5000000000000000"
 
-// withoutRandomIDs masks the IDs of the pauses that a replica has confirmed.
+// withoutRandomIDs masks the broker's name, and the IDs of the pauses that a replica has confirmed.
 func withoutRandomIDs(lines []string) []string {
-	id := regexp.MustCompile(`\\"[A-Z2-7]{26}\\"`)
+	id := regexp.MustCompile(`\b[A-Za-z2-7]{26}\b`)
 	for i := range lines {
 		lines[i] = id.ReplaceAllLiteralString(lines[i], "ID")
 	}
@@ -78,8 +78,8 @@ var (
 	sendingPause  = onceline.Pause{Sending: true, All: true}
 )
 
-func openOperatedShop(t *testing.T, db *sql.DB, url string, handle func(context.Context, *sql.Tx, onceline.Event[string]) error) operatedShop {
-	service := must(onceline.Open(bounded(t), onceline.Config{DB: db, Store: noMaintenance, Broker: url, ErrorHook: func(error) {}}))(t)
+func openOperatedShop(t *testing.T, db *sql.DB, handle func(context.Context, *sql.Tx, onceline.Event[string]) error) operatedShop {
+	service := must(onceline.Open(bounded(t), onceline.Config{DB: db, Store: noMaintenance, Broker: "mem://" + rand.Text(), ErrorHook: func(error) {}}))(t)
 	t.Cleanup(func() { check(t, service.Close()) })
 	s := operatedShop{shop: shop{Service: service}, store: must(sqlstore.OpenPool(bounded(t), db, noMaintenance))(t)}
 
@@ -97,8 +97,8 @@ func (s operatedShop) restore(t *testing.T, r reconcile.Request) {
 }
 
 // leaveOperatorsWork returns while the service is running. It stops with the test.
-func leaveOperatorsWork(t *testing.T, db *sql.DB, url string) {
-	s := openOperatedShop(t, db, url, func(_ context.Context, _ *sql.Tx, e onceline.Event[string]) error {
+func leaveOperatorsWork(t *testing.T, db *sql.DB) {
+	s := openOperatedShop(t, db, func(_ context.Context, _ *sql.Tx, e onceline.Event[string]) error {
 		if e.Key == "held" || e.Key == "deleted" {
 			return broker.Poison(errors.New("no such customer"))
 		}
@@ -205,7 +205,7 @@ func expectRecords(t *testing.T, db *sql.DB) {
 func finishOperatorsWork(t *testing.T, db *sql.DB) {
 	var mu sync.Mutex
 	handled := map[string][]string{}
-	s := openOperatedShop(t, db, "mem://"+rand.Text(), func(_ context.Context, _ *sql.Tx, e onceline.Event[string]) error {
+	s := openOperatedShop(t, db, func(_ context.Context, _ *sql.Tx, e onceline.Event[string]) error {
 		mu.Lock()
 		defer mu.Unlock()
 		handled[e.Key] = append(handled[e.Key], e.ID)
