@@ -14,6 +14,8 @@ func extend(_ context.Context, s *Store) (sqlstore.Extension, error) {
 	x := sqlstore.PlainExtension()
 	x.ClaimIf = s.claimIf
 	x.Discard = sqltx.Discard
+	x.IsDenied = func(err error) bool { return number(err) == tableDenied }
+	x.IsMissing = func(err error) bool { return number(err) == noTable }
 	return x, nil
 }
 

@@ -26,6 +26,7 @@ const (
 	serializationFailure  = "40001"
 	deadlockDetected      = "40P01"
 	insufficientPrivilege = "42501"
+	undefinedTable        = "42P01"
 	outOfMemory           = "53200"
 	lockNotAvailable      = "55P03"
 	operatorIntervention  = "57P"

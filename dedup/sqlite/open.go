@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"fmt"
 	"os"
+	"strings"
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
@@ -17,7 +18,16 @@ func init() {
 	dedup.Register("sqlite", open)
 	sqlstore.Register(sqlstore.SQLite, func(ctx context.Context, db *sql.DB, o dedup.OpenOptions) (*Store, error) {
 		return newStore(ctx, db, Options{Window: o.Window, Horizon: o.Horizon}, sqltx.WarnTo(o.WarningHook))
-	}, func(context.Context, *Store) (sqlstore.Extension, error) { return sqlstore.PlainExtension(), nil })
+	}, extend)
+}
+
+// extend returns the part of a store that only package onceline uses.
+func extend(context.Context, *Store) (sqlstore.Extension, error) {
+	x := sqlstore.PlainExtension()
+	x.IsDenied = func(error) bool { return false }
+	// SQLite has no error code for a missing table.
+	x.IsMissing = func(err error) bool { return err != nil && strings.Contains(err.Error(), "no such table") }
+	return x, nil
 }
 
 // open is a [dedup.Opener] for sqlite://PATH.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/onceline/onceline/dedup"
@@ -147,7 +146,7 @@ func (t *Table) checkClusterLock(ctx context.Context) {
 		return
 	}
 	_, err := t.store.Exec(ctx, t.db.SQL, "DELETE FROM {table}_lock WHERE 1 = 0")
-	if err != nil && strings.HasPrefix(err.Error(), "Error 1142 ") { // the command is denied
+	if t.store.IsDenied(err) {
 		t.multiWriter = false
 		t.warning = fmt.Errorf("grant DELETE on %s_lock; without it, events can stay blocked if replicas write to different nodes of the cluster: %w", tableName, err)
 	}

@@ -98,25 +98,13 @@ func checkPermission(ctx context.Context, q sqlstore.Querier, t *sqltable.Table,
 }
 
 // explain turns the error for a missing table or permission into [ErrNoLiveTables] or
-// [ErrLiveDenied], with the remedy. The drivers' types can't be imported here.
+// [ErrLiveDenied], with the remedy.
 func (l *Live) explain(err error) error {
-	if err == nil {
-		return nil
-	}
-	state := ""
-	if e, ok := errors.AsType[interface {
-		error
-		SQLState() string
-	}](err); ok {
-		state = e.SQLState()
-	}
-
-	text := err.Error()
+	isDenied := l.pauses.IsDenied(err)
 	switch {
-	case err == ErrLiveDenied, state == "42501":
+	case err == ErrLiveDenied, isDenied && l.pauses.Dialect != sqlstore.MySQL:
 		err = ErrLiveDenied
-	case err == ErrNoLiveTables, state == "42P01", strings.Contains(text, "no such table"),
-		strings.Contains(text, "Error 1142 "), strings.Contains(text, "Error 1146 "):
+	case err == ErrNoLiveTables, isDenied, l.pauses.IsMissing(err): // on MySQL, the two look alike
 		err = ErrNoLiveTables
 	default:
 		return err

@@ -12,6 +12,10 @@ type Extension struct {
 	Dialect Dialect
 	// Prefix is the SQL that qualifies the names of the store's tables.
 	Prefix string
+	// IsDenied reports whether a statement has failed for lack of a permission on a table, and
+	// IsMissing whether its table doesn't exist. MySQL denies a missing table too, if the user would
+	// have no permission on it.
+	IsDenied, IsMissing func(error) bool
 	// Session returns the session of one of the store's transactions.
 	Session func(tx *sql.Tx) Session
 	// Pipelined reports whether several statements of a transaction's session share a round trip.
