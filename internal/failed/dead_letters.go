@@ -3,6 +3,7 @@ package failed
 import (
 	"context"
 	"database/sql"
+	"fmt"
 	"iter"
 	"math/rand/v2"
 	"slices"
@@ -305,7 +306,10 @@ func (t *Table) Retry(ctx context.Context, f Filter, progress func(done int)) (i
 
 // Delete deletes dead letters. Its arguments and results are those of [Table.Retry].
 func (t *Table) Delete(ctx context.Context, f Filter, progress func(done int)) (int, error) {
-	lifetime := t.deletedLifetime(ctx)
+	lifetime, err := t.deletedLifetime(ctx)
+	if err != nil {
+		return 0, err
+	}
 	return t.updateDead(ctx, f, progress, func(b *builder) string { return b.finishedWith(deletedToken, lifetime) })
 }
 
@@ -314,11 +318,13 @@ const deletedToken = -2
 
 // deletedLifetime returns how long a deleted message's row is kept. If the row expired before the
 // inbox's marker, the message would seem to be done. Markers expire by the longest window in use.
-func (t *Table) deletedLifetime(ctx context.Context) time.Duration {
+func (t *Table) deletedLifetime(ctx context.Context) (time.Duration, error) {
 	var seconds int64
-	// An operator's role may have no permission on that table. seconds then stays zero.
-	_, _ = t.store.Sibling("onceline_window").QueryRow(ctx, t.db.SQL, []any{&seconds}, "SELECT coalesce(max(seconds), 0) FROM {table}")
-	return max(t.db.Window(), time.Duration(seconds)*time.Second)
+	_, err := t.store.Sibling("onceline_window").QueryRow(ctx, t.db.SQL, []any{&seconds}, "SELECT coalesce(max(seconds), 0) FROM {table}")
+	if err != nil && !t.store.IsDenied(err) && !t.store.IsMissing(err) { // an operator's role may lack that table
+		return 0, fmt.Errorf("read the inbox's windows: %w", err)
+	}
+	return max(t.db.Window(), time.Duration(seconds)*time.Second), nil
 }
 
 // updateDead applies assignments to the dead letters that f selects, oldest first and in short

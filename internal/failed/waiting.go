@@ -111,7 +111,10 @@ func (t *Table) ChangeWaiting(ctx context.Context, selected []dedup.Marker, c Ch
 		slices.Reverse(batches)
 	}
 	if c.Action == Discard {
-		c.lifetime = t.deletedLifetime(ctx)
+		c.lifetime, err = t.deletedLifetime(ctx)
+		if err != nil {
+			return tally, err
+		}
 	}
 
 	for _, markers := range batches {

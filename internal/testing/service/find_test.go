@@ -131,6 +131,24 @@ func TestDeletedEventStaysDeletedWhileItsMarkerLasts(t *testing.T) {
 	})
 }
 
+func TestDeleteChangesNothingIfTheWindowsCannotBeRead(t *testing.T) {
+	for rows, attempts := range map[string]int{deadRows: 1, waitingRows: 2} {
+		inVirtualTime(t, func(y *system) {
+			r := y.start(failUntil(new(atomic.Bool)), onceline.MaxAttempts(attempts), onceline.Backoff(broker.FixedBackoff(time.Hour)))
+			y.publish(r, "a-0")
+			y.awaitRows(1, rows)
+			r.stop()
+
+			operator := y.open()
+			y.exec("ALTER TABLE onceline_window RENAME COLUMN seconds TO other")
+			_, err := operator.DeadLetters().Delete(y.Context(), onceline.DeadLetterFilter{All: true, Waiting: rows == waitingRows})
+			if err == nil || y.count(rows) != 1 {
+				y.Errorf("got the error %v, and %d rows in %s", err, y.count(rows), rows)
+			}
+		})
+	}
+}
+
 func TestStoredEventsWithoutAHandlerAreReported(t *testing.T) {
 	inVirtualTime(t, func(y *system) {
 		const report = "orders/billing has stored events that have been due"
