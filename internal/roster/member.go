@@ -15,7 +15,7 @@ import (
 )
 
 // A replica writes its row, then reads the pauses, and only then may start work for leaseLength. So
-// whoever stores a pause and then reads the rows finds every replica that may not know of it yet.
+// a process that stores a pause and then reads the rows finds every replica that may have missed it.
 const (
 	// readInterval is how often a replica reads the pauses.
 	readInterval = time.Second
