@@ -14,9 +14,14 @@ import (
 	"github.com/onceline/onceline/internal/sqlstore"
 )
 
-// revokeWait limits the wait for a borrower whose socket has been closed. A borrower that was using
-// the connection needs far less to get its error. Any other borrower is not inside pgx.
-const revokeWait = 500 * time.Millisecond
+const (
+	// revokeWait limits the wait for a borrower whose socket has been closed. A borrower that was
+	// using the connection needs far less to get its error.
+	revokeWait = 500 * time.Millisecond
+	// runningCallWait limits the further wait for a call of Use. After that, the call is waiting for
+	// the borrower's own code, such as the Value method of an argument.
+	runningCallWait = 1500 * time.Millisecond
+)
 
 var errStillBorrowed = errors.New("dedup/postgres: the handler's pgx.Tx was still in use when the handler's transaction ended, so its connection was closed; wait for goroutines that use it")
 
@@ -36,6 +41,7 @@ type loan struct {
 	conn   *pgx.Conn
 	socket net.Conn      // unlike conn, it is safe for concurrent use
 	ended  chan struct{} // End closes it
+	closed chan struct{} // pgx closes it after it has marked conn as closed
 
 	// tx.mu guards these fields.
 	uses   int  // the running calls of Use
@@ -68,6 +74,7 @@ func (s *SQL) lend(ctx context.Context, tx *sql.Tx) (sqlstore.Loan, error) {
 		}
 		l.conn = c.Conn()
 		l.socket = l.conn.PgConn().Conn()
+		l.closed = l.conn.PgConn().CleanupDone()
 		return nil
 	})
 	if err != nil {
@@ -105,17 +112,36 @@ func (t *openTx) revoke() error {
 		return nil
 	}
 
-	// The rollback will use the *pgx.Conn, which is not safe for concurrent use. So wait until a
-	// call that is blocked on the socket has returned.
 	_ = l.socket.Close()
+	l.awaitBorrower()
+	return errStillBorrowed
+}
+
+// awaitBorrower waits until a borrower whose socket has been closed no longer changes the *pgx.Conn.
+// The rollback will use that, and it is not safe for concurrent use.
+func (l *loan) awaitBorrower() {
 	select {
 	case <-l.ended:
 	case <-time.After(revokeWait):
 	}
+	if !l.inUse() {
+		return
+	}
 
-	t.mu.Lock() // orders the rollback after the calls of Use that have returned
-	defer t.mu.Unlock()
-	return errStillBorrowed
+	// The call may be slow on a busy machine. CopyFrom doesn't return at all while its source hangs.
+	select {
+	case <-l.closed:
+	case <-time.After(runningCallWait):
+	}
+	_ = l.inUse() // for its lock, if the call has returned by now
+}
+
+// inUse reports whether a call of Use is running. Its lock also orders the caller after the calls
+// that have returned.
+func (l *loan) inUse() bool {
+	l.tx.mu.Lock()
+	defer l.tx.mu.Unlock()
+	return l.uses > 0
 }
 
 func (l *loan) Conn() any { return l.conn }
