@@ -367,6 +367,21 @@ func redriveKeepsRoutingKeyForOtherClients(s *inspected) {
 	}
 }
 
+// The dead letter's routing key is the name of the dead-letter queue. Only x-death has the original.
+func redriveRestoresKeyThatDeadLetteringReplaced(s *inspected) {
+	q := &foreignQueue{inspected: s, ch: s.raw(), exchange: s.from.Topic + ".events", name: s.from.Topic + ".billing"}
+	s.dead = broker.Entity{Subscription: q.name + ".dead"}
+	must(s, q.ch.ExchangeDeclare(q.exchange, "topic", true, false, false, false, nil))
+	q.declare(s.dead.Subscription, nil)
+	q.declare(q.name, amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": s.dead.Subscription})
+	must(s, q.ch.QueueBind(q.name, "order.*", q.exchange, false, nil))
+
+	q.send("order.cancelled")
+	q.reject("order.cancelled")
+	q.redrive(s.conn, 1)
+	q.reject("order.cancelled")
+}
+
 func redriveOfManyKeysStopsLookingUpQueues(s *inspected) {
 	q := s.declareForeignQueue()
 	var keys []string

@@ -62,6 +62,7 @@ var inspectionCases = []inspectionCase{
 	{"full by a policy", []Kind{Quorum}, queueFullByPolicyLosesNothing},
 	{"redrive keeps the routing key", queueKinds, redriveKeepsRoutingKey},
 	{"redrive for other clients", queueKinds, redriveKeepsRoutingKeyForOtherClients},
+	{"redrive after a dead-letter routing key", []Kind{Classic}, redriveRestoresKeyThatDeadLetteringReplaced},
 	{"redrive of many routing keys", []Kind{Classic}, redriveOfManyKeysStopsLookingUpQueues},
 	{"redrive to a deleted queue", []Kind{Classic}, redriveToDeletedQueueLosesNothing},
 	{"redrive without the default exchange", []Kind{Classic}, redriveFallsBackToTheExchange},

@@ -60,7 +60,9 @@ func TestRedriveKeepsTheRoutingKeyForOtherClients(t *testing.T) {
 			for _, queue := range queues {
 				must(ch.QueueDeclare(queue, true, false, false, false, nil))(t)
 			}
-			must(ch.QueueDeclare("billing", true, false, false, false, amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}))(t)
+			check(t, ch.ExchangeDeclare("rejected", "fanout", true, false, false, false, nil))
+			check(t, ch.QueueBind("dead", "", "rejected", false, nil))
+			must(ch.QueueDeclare("billing", true, false, false, false, amqp.Table{"x-dead-letter-exchange": "rejected"}))(t)
 			check(t, ch.QueueBind("billing", "order.*", "events", false, nil))
 			deliveries := must(ch.Consume("billing", "", false, false, false, false, nil))(t)
 			next := func() (d amqp.Delivery) {
