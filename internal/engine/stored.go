@@ -153,6 +153,9 @@ func (g *Group) attemptLeased(w *worker, row *failed.Row) failed.Step {
 	case outcome == dedup.Failed:
 		return failed.Step{Row: row, Result: g.resultOf(row, err)}
 	case outcome == dedup.Unknown && !errors.Is(err, errNoConnection):
+		if errors.Is(err, errLeaseEnding) { // the store describes the cancellation as a lost connection
+			err = errLeaseEnding
+		}
 		g.report(row.ID, fmt.Errorf("%s: event %q: the attempt was abandoned, and does not count: %w", g.Consumer, row.ID, err))
 		return failed.Step{Row: row, Result: failed.Result{Delay: pollInterval}}
 	}
