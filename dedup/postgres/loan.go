@@ -18,8 +18,8 @@ const (
 	// revokeWait limits the wait for a borrower whose socket has been closed. A borrower that was
 	// using the connection needs far less to get its error.
 	revokeWait = 500 * time.Millisecond
-	// runningCallWait limits the further wait for a call of Use. After that, the call is waiting for
-	// the borrower's own code, such as the Value method of an argument.
+	// runningCallWait limits the further wait for a call of Use. After that, the call probably waits
+	// for the borrower's own code, such as the Value method of an argument.
 	runningCallWait = 1500 * time.Millisecond
 )
 
@@ -117,8 +117,9 @@ func (t *openTx) revoke() error {
 	return errStillBorrowed
 }
 
-// awaitBorrower waits until a borrower whose socket has been closed no longer changes the *pgx.Conn.
-// The rollback will use that, and it is not safe for concurrent use.
+// awaitBorrower gives a borrower whose socket has been closed a limited time to stop using the
+// *pgx.Conn. The rollback needs that connection, which is not safe for concurrent use. Reading rows
+// and using the connection directly bypass Use, so only revokeWait covers them.
 func (l *loan) awaitBorrower() {
 	select {
 	case <-l.ended:

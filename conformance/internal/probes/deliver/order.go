@@ -107,7 +107,7 @@ func nackWithDelay(ctx context.Context, b *bench.Bench, r broker.Receiver, d *br
 
 // receiveAfterNack is like Bench.MustReceive, for a message that may have been nacked with
 // orderDelay. If nothing arrives within the target's patience, it advances a manual clock by that
-// delay. A shorter wait would keep a slow message from overtaking the nacked one.
+// delay. A shorter wait could keep a slow message from overtaking the nacked one.
 func receiveAfterNack(ctx context.Context, b *bench.Bench, r broker.Receiver) (broker.Delivery, error) {
 	if b.Instance.Advance != nil {
 		ds, err := b.Receive(ctx, r, 1, b.Patience())
