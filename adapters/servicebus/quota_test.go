@@ -1,6 +1,7 @@
 package servicebus
 
 import (
+	"context"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -110,6 +111,35 @@ func TestConsumeAtTheQuota(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAcceptsSpeedUpWhenThrottlingEnds(t *testing.T) {
+	inBubble(t, emulator.QueueProperties{RequiresSession: true}, func(t *testing.T, n *network) {
+		const sessions = 10
+		c := n.connect(t)
+		r := at.OpenReceiver(t, c, "q")
+		at.Publish(t, at.OpenPublisher(t, c, "q"), at.Backlog(sessions, sessions)...)
+		n.inject(t, fault.Fault{API: "attach", Match: "q", Kind: fault.Error, Reason: fault.Throttled, Times: 6})
+
+		ctx, stop := context.WithCancel(at.Context(t, time.Minute))
+		defer stop()
+		begun, handled := time.Now(), make(chan time.Time, sessions)
+		go broker.Consume(ctx, r, func(context.Context, *broker.Delivery) error {
+			handled <- time.Now()
+			return nil
+		}, broker.ConsumeOptions{Workers: sessions, ErrorHook: func(error) {}})
+
+		first := <-handled
+		if first.Sub(begun) < time.Second {
+			t.Fatalf("the first session came after %s, so the accepts had no backoff", first.Sub(begun))
+		}
+		for range sessions - 1 {
+			<-handled
+		}
+		if took := time.Since(first); took > 500*time.Millisecond {
+			t.Errorf("the other sessions came %s after the first", took)
+		}
+	})
 }
 
 // The peek that attaches a receiver's link is optional once the service has answered it.

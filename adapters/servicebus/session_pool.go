@@ -14,6 +14,7 @@ import (
 	"github.com/onceline/onceline/adapters/internal/stall"
 	"github.com/onceline/onceline/broker/driver"
 	"github.com/onceline/onceline/internal/sleep"
+	"github.com/onceline/onceline/internal/throttle"
 )
 
 const (
@@ -60,6 +61,7 @@ type sessionPool struct {
 	sessions    int // the number of session goroutines
 	failures    int // failed accepts and sessions, each within calmAfter of the last
 	failedAt    time.Time
+	throttled   bool      // the last failure was throttling
 	lapsedAt    time.Time // when a session's denial was last taken for an expired token
 	releasedAt  time.Time // when the pool last decided to release a busy session
 	firstCredit int
@@ -193,7 +195,10 @@ func (p *sessionPool) update(change func()) {
 // fail passes an error to Receive, and slows the accepts down.
 func (p *sessionPool) fail(err error) {
 	p.mu.Lock()
-	p.failures, p.failedAt, p.allowed = p.recentFailuresLocked()+1, time.Now(), 1
+	p.failures = p.recentFailuresLocked() + 1
+	p.failedAt = time.Now()
+	p.throttled = throttle.Is(err)
+	p.allowed = 1
 	p.mu.Unlock()
 	select {
 	case p.failed <- err:
@@ -230,7 +235,14 @@ func (p *sessionPool) accept() {
 		p.update(func() { p.allowed, p.accepting, p.starting, p.sessions = 1, p.accepting-1, p.starting-1, p.sessions-1 })
 		return
 	}
-	p.update(func() { p.accepting-- })
+	p.update(func() {
+		p.accepting--
+		// The namespace has credits again, so return to the shortest pause. After other
+		// failures an accept proves nothing, because its session may be lost too.
+		if p.throttled {
+			p.failures = 1
+		}
+	})
 	ms := r.takeSession(p.ctx, b, minFetch)
 	p.update(func() {
 		p.starting--
