@@ -34,7 +34,8 @@ func newLimitedTopic(t *testing.T, c broker.Conn, partitions int) limitedTopic {
 		t.Fatal(err)
 	}
 	e.Group, e.Lease = "billing", longLease
-	return limitedTopic{t, c, e, at.OpenPublisher(t, c, e.Topic)}
+	// A node of a cluster may learn of a new stream only after Ensure returns.
+	return limitedTopic{t, c, e, broker.Retry(at.OpenPublisher(t, c, e.Topic), broker.RetryPolicy{})}
 }
 
 func (l limitedTopic) publish(n int, key string) {
