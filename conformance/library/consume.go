@@ -19,6 +19,8 @@ const (
 	// autoAckTime is how long to wait for a library's automatic commits. It is longer than their
 	// usual interval, such as Kafka's 5 s.
 	autoAckTime = 8 * time.Second
+	// promptAckTime is how long to wait for an ack that a library sends when its handler returns.
+	promptAckTime = time.Second
 )
 
 var consumeClaims = []claim{
@@ -90,19 +92,31 @@ func crashInHandler(ctx context.Context, c *consumer) (finding, error) {
 	if err != nil {
 		return finding{}, err
 	}
-	later := x.newIDs(3)
-	if err := c.producer.publish(ctx, later...); err != nil {
-		return finding{}, err
-	}
-	c.producer.close()
+	ids := []string{h.id}
 	unhandled := func() (n int) {
 		handled := c.handled()
-		for _, id := range append([]string{h.id}, later...) {
+		for _, id := range ids {
 			if handled[id] == 0 {
 				n++
 			}
 		}
 		return n
+	}
+	// Publish later messages one at a time, and stop at a loss. Otherwise a handled message
+	// that stays unsettled could offset the lost one in the broker's count.
+	for range 3 {
+		id := x.newID()
+		ids = append(ids, id)
+		if err := c.producer.publish(ctx, id); err != nil {
+			return finding{}, err
+		}
+		c.producer.close() // an asynchronous library may send the message only on Close
+		if err := x.Wait(ctx, promptAckTime); err != nil {
+			return finding{}, err
+		}
+		if kept, ok, err := x.backlog(ctx); err == nil && ok && kept < unhandled() {
+			break
+		}
 	}
 	for range 2 { // the second wait is for the acks of a slow library
 		if err := x.Wait(ctx, autoAckTime); err != nil {
@@ -121,7 +135,7 @@ func crashInHandler(ctx context.Context, c *consumer) (finding, error) {
 	x.History.Add(report.Fault, "fault", "", "the consumer's connections are cut, and it can't reconnect")
 	kept, _, err := x.backlog(ctx)
 	missing := unhandled()
-	f := finding{Safe, fmt.Sprintf("the broker keeps %d of %d messages, and the handler has yet to finish %d", kept, len(later)+1, missing)}
+	f := finding{Safe, fmt.Sprintf("the broker keeps %d of %d messages, and the handler has yet to finish %d", kept, len(ids), missing)}
 	x.History.Add(report.Broker, "state", "", "%s", f.reason)
 	if kept < missing {
 		f.verdict = MayLose

@@ -39,6 +39,7 @@ const (
 	transient          flaw = "publishes transient messages"
 	unconfirmed        flaw = "publishes without confirms"
 	acksCumulatively   flaw = "acks all earlier messages too"
+	acksOutOfOrder     flaw = "acks all earlier messages too, and some messages twice"
 	acksAutomatically  flaw = "consumes without acks"
 	ignoresReturns     flaw = "ignores unroutable messages"
 	neverRepeatsAcks   flaw = "can't repeat a lost ack"
@@ -223,6 +224,12 @@ func (c *rabbitClient) Subscribe(ctx context.Context, handle func([]byte) error)
 			}
 			switch {
 			case c.flaw == acksAutomatically:
+			case c.flaw == acksOutOfOrder && err == nil:
+				// An ack for a tag that a later tag's ack has covered closes the channel.
+				if d.DeliveryTag%2 == 0 {
+					time.Sleep(time.Duration(d.DeliveryTag) * time.Millisecond)
+				}
+				_ = d.Ack(true)
 			case err == nil:
 				_ = d.Ack(c.flaw == acksCumulatively)
 			default:

@@ -70,6 +70,7 @@ func TestEachClaimCatchesAFlaw(t *testing.T) {
 		{"consume.shutdown-failure", onSQS, acksAtShutdown, MayLose},
 		{"consume.crash", onSQS, acksFirst, MayLose},
 		{"consume.crash", onRabbitMQ, acksCumulatively, MayLose},
+		{"consume.crash", onRabbitMQ, acksOutOfOrder, MayLose}, // a duplicate must not offset the loss
 		{"consume.crash", onRabbitMQ, acksAutomatically, MayLose},
 		{"consume.crash", onRabbitMQ, acksInOrder, MayDuplicate},
 		{"consume.crash", onRabbitMQ, ownQueuePerProcess, MayLose},
