@@ -124,19 +124,26 @@ func TestAcceptsSpeedUpWhenThrottlingEnds(t *testing.T) {
 		ctx, stop := context.WithCancel(at.Context(t, time.Minute))
 		defer stop()
 		begun, handled := time.Now(), make(chan time.Time, sessions)
-		go broker.Consume(ctx, r, func(context.Context, *broker.Delivery) error {
+		err := broker.Consume(ctx, r, func(context.Context, *broker.Delivery) error {
 			handled <- time.Now()
+			if len(handled) == sessions {
+				stop()
+			}
 			return nil
 		}, broker.ConsumeOptions{Workers: sessions, ErrorHook: func(error) {}})
+		if err != nil || len(handled) != sessions {
+			t.Fatalf("handled %d of %d sessions: %v", len(handled), sessions, err)
+		}
 
 		first := <-handled
 		if first.Sub(begun) < time.Second {
 			t.Fatalf("the first session came after %s, so the accepts had no backoff", first.Sub(begun))
 		}
+		var last time.Time
 		for range sessions - 1 {
-			<-handled
+			last = <-handled
 		}
-		if took := time.Since(first); took > 500*time.Millisecond {
+		if took := last.Sub(first); took > 500*time.Millisecond {
 			t.Errorf("the other sessions came %s after the first", took)
 		}
 	})
