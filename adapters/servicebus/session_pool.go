@@ -237,8 +237,8 @@ func (p *sessionPool) accept() {
 	}
 	p.update(func() {
 		p.accepting--
-		// The namespace has credits again, so return to the shortest pause. After other
-		// failures an accept proves nothing, because its session may be lost too.
+		// This accept wasn't throttled, so return to the shortest pause. Other failures keep
+		// their backoff, because the new session may be lost as the earlier ones were.
 		if p.throttled {
 			p.failures = 1
 		}

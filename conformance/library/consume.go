@@ -103,7 +103,8 @@ func crashInHandler(ctx context.Context, c *consumer) (finding, error) {
 		return n
 	}
 	// Publish later messages one at a time, and stop at a loss. Otherwise a handled message
-	// that stays unsettled could offset the lost one in the broker's count.
+	// that stays unsettled could offset the lost one in the broker's count. That remains possible
+	// if the library's acks take longer than promptAckTime.
 	for range 3 {
 		id := x.newID()
 		ids = append(ids, id)
