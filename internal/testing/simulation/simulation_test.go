@@ -134,9 +134,9 @@ func campaign(t *testing.T, j job) {
 }
 
 func report(j job, o outcome) string {
-	command := fmt.Sprintf("go test ./internal/testing/simulation -run 'TestSimulation/^%s$' -sim.seed=%d -sim.seeds=1 -sim.length=%v", j.Mode, j.Config.Seed, j.Config.Length)
+	command := fmt.Sprintf("go test -tags synctests ./internal/testing/simulation -run 'TestSimulation/^%s$' -sim.seed=%d -sim.seeds=1 -sim.length=%v", j.Mode, j.Config.Seed, j.Config.Length)
 	if mode, limited := strings.CutSuffix(j.Mode, limitsSuffix); limited {
-		command = fmt.Sprintf("go test ./internal/testing/simulation -run 'TestCloudLimits/^%s$' -sim.seed=%d -sim.seeds=1 -sim.length=%v", mode, j.Config.Seed, *length)
+		command = fmt.Sprintf("go test -tags synctests ./internal/testing/simulation -run 'TestCloudLimits/^%s$' -sim.seed=%d -sim.seeds=1 -sim.length=%v", mode, j.Config.Seed, *length)
 	}
 	if *without != "" {
 		command += " -sim.without=" + *without

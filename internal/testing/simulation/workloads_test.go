@@ -20,16 +20,23 @@ var (
 // selectedModes returns the modes that a workload runs on, or nil for all. The default is a mode
 // of each adapter, and fewer if a run is expensive.
 func selectedModes(w sim.Workload) []string {
-	info, _ := debug.ReadBuildInfo()
 	switch {
 	case *allModes || strings.Contains(flag.Lookup("test.run").Value.String(), "/"):
 		return nil
 	case w.Name == "large-bodies":
 		return []string{"kafka-group"}
-	case info != nil && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}):
+	case builtWith("-race", "true"):
 		return []string{"memory", "memory+ordered"}
 	}
 	return []string{"memory", "memory+ordered", "sqs-fifo", "pubsub", "servicebus-queue", "rabbitmq-quorum", "nats", "kafka-group+ordered"}
+}
+
+// builtWith reports whether a build flag has the value, alone or in a list.
+func builtWith(flag, value string) bool {
+	info, ok := debug.ReadBuildInfo()
+	return ok && slices.ContainsFunc(info.Settings, func(s debug.BuildSetting) bool {
+		return s.Key == flag && slices.Contains(strings.Split(s.Value, ","), value)
+	})
 }
 
 // workloadJob is the part of a job that asks for a workload.
@@ -74,6 +81,9 @@ func runWorkload(t *testing.T, w sim.Workload, m sim.Mode) {
 	o := j.run(t)
 	for tries := 1; o.Frozen != nil || leakedInSDK(o); tries++ {
 		if tries == 5 {
+			if o.Frozen != nil && strings.HasPrefix(o.Frozen.Mutex, "github.com/twmb/franz-go/") && !builtWith("-tags", "synctests") {
+				t.Skipf("incomplete: the virtual clock froze in %s; add -tags synctests", o.Frozen.Mutex)
+			}
 			t.Fatalf("an SDK froze the virtual clock or leaked a goroutine in every run: %+v %+v", o.Frozen, o.Violation)
 		}
 		o = j.run(t)
@@ -88,6 +98,6 @@ func runWorkload(t *testing.T, w sim.Workload, m sim.Mode) {
 	case v != nil:
 		pattern := strings.NewReplacer("/", "$/^", "+", `\+`).Replace(t.Name())
 		t.Errorf("%s\n\nrepeat it, and add -sim.trace or -sim.wire for more:\n%s", describe(o),
-			fmt.Sprintf("go test ./internal/testing/simulation -run '^%s$' -sim.large=%t", pattern, *large))
+			fmt.Sprintf("go test -tags synctests ./internal/testing/simulation -run '^%s$' -sim.large=%t", pattern, *large))
 	}
 }
