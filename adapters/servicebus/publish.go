@@ -10,7 +10,6 @@ import (
 
 	"github.com/Azure/azure-sdk-for-go/sdk/messaging/azservicebus"
 
-	"github.com/onceline/onceline/adapters/internal/stack"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
 	"github.com/onceline/onceline/internal/transfer"
@@ -157,7 +156,6 @@ func (s *sending) transfer(todo []int, partitioned bool) (int, error) {
 	mark := l.sockets.mark()
 	var start transfer.Start
 	c := l.start(sendTimeout+time.Duration(size/slowestLine)*time.Second, func(ctx context.Context) error {
-		stack.Grow()
 		if !start.Begin() {
 			return errNotSent
 		}
