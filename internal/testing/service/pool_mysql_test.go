@@ -112,8 +112,8 @@ func deadlocking(run func(*txRun) error) func(*txRun) error {
 	}
 }
 
-func TestServiceRunsIfMySQLSessionsStayInATransaction(t *testing.T) {
-	for _, parameter := range []string{"autocommit=0", "completion_type=1"} {
+func TestServiceRunsWithEachMySQLCommitSetting(t *testing.T) {
+	for _, parameter := range []string{"autocommit=0", "completion_type=1", "completion_type=2"} {
 		t.Run(parameter, func(t *testing.T) {
 			y := newSystem(t, "mysql")
 			y.config.Database += "?" + parameter
