@@ -61,8 +61,8 @@ func Backoff(b broker.Backoff) HandlerOption {
 //
 // If a replica is killed during a retry or an external call, the event waits for this timeout and 5 s
 // more. In a group with several timeouts, that can be up to 65 s for a handler with a shorter one. If
-// [Service.Run] had begun to stop, a call waits at most a minute. The timeouts of [Config].Store apply
-// to a transaction too.
+// [Service.Run] had begun to stop, a call waits at most a minute. After repeated crashes, the event waits
+// for its [Backoff] if that is longer. The timeouts of [Config].Store apply to a transaction too.
 func Timeout(d time.Duration) HandlerOption { return func(s *handlerSettings) { s.timeout = d } }
 
 // Workers sets how many first attempts each replica runs at once. Half as many retries, and at least
@@ -79,8 +79,9 @@ func GroupCommit() HandlerOption { return func(s *handlerSettings) { s.group.Gro
 
 // IgnoreOtherTypes makes the group skip the events whose [Type] it has no handler for. By default
 // such an event is a failed attempt. An event without a type is never skipped. Neither is a stored
-// event that a handler has tried, even if a crash or a shutdown has interrupted that attempt. After a
-// rollback of a handler, the group skips the other events of its type, and warns once.
+// event that a handler has tried, even if a crash or a shutdown has interrupted that attempt. For a
+// crash, that needs the table onceline_declared; without it, the group skips the event with a warning.
+// After a rollback of a handler, the group skips the other events of its type, and warns once.
 //
 // A skipped event is done, and is not handled later. So if you add a handler for a type that is
 // already being published, the old replicas skip its events until the deploy has ended.

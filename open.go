@@ -92,7 +92,7 @@ func (s *Service) open(ctx context.Context) (err error) {
 	s.engine = engine.New(engine.Options{DB: s.db, Database: s.database, Table: s.table, Transact: s.InTx, Window: s.downtime.Window,
 		Report: c.ErrorHook, Opened: began})
 	s.runner = s.newRunner()
-	s.runner.ReadRecord(ctx) // a process may publish without Run
+	_ = s.runner.ReadRecord(ctx) // a process may publish without Run, and needs the record only for a warning
 	if c.Store.NoVerify {
 		return nil
 	}

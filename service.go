@@ -86,7 +86,7 @@ type Service struct {
 	roster           *roster.Roster
 	kept             *kept.Table
 	noRoster, noKept error
-	// published maps each open *sql.Tx of the service to a *sync.Map of the topics that it has
+	// published maps each open *sql.Tx of InTx to a *sync.Map of the topics that it has
 	// published to.
 	published sync.Map
 

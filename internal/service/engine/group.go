@@ -27,8 +27,8 @@ type Settings struct {
 	// IsFromDeclaredHandler reports whether such a reason shows that a declared handler has tried the message.
 	IsFromDeclaredHandler func(lastFailure string) bool
 	// HadHandler reports whether any release of the group has had a handler for a message. It may
-	// query the database. It may be nil if no handler is built in.
-	HadHandler func(context.Context, *broker.Message) bool
+	// query the database, and an error postpones the attempt. It may be nil if no handler is built in.
+	HadHandler func(context.Context, *broker.Message) (bool, error)
 	// Identify, if not nil, reads the ID and the key of another producer's message into its fields.
 	// The receiver does that for a delivery. The engine calls it for a stored message without an ID,
 	// and for a restored one that has the producer's key.

@@ -163,7 +163,9 @@ func (g *Group) attemptLeased(w *worker, row *failed.Row) failed.Step {
 		g.Identify(&m)
 		row.Key = m.Key
 	}
-	if g.wasInterruptedInAnotherRelease(row) {
+	if wasTried, err := g.wasInterruptedInAnotherRelease(row); err != nil {
+		return g.abandon(row, err)
+	} else if wasTried {
 		row.Reason = errInterrupted.Error() // so that the event is not skipped
 	}
 
@@ -214,10 +216,10 @@ func (g *Group) attemptLeased(w *worker, row *failed.Row) failed.Step {
 }
 
 // wasInterruptedInAnotherRelease reports whether a row's last attempt has no result, and may have run a
-// handler that this replica lacks.
-func (g *Group) wasInterruptedInAnotherRelease(row *failed.Row) bool {
-	if !row.WasInterrupted() || !g.handlerOf(row).BuiltIn {
-		return false
+// handler that this replica lacks. It is false if the row's reason shows such a handler already.
+func (g *Group) wasInterruptedInAnotherRelease(row *failed.Row) (bool, error) {
+	if !row.WasInterrupted() || !g.handlerOf(row).BuiltIn || g.IsFromDeclaredHandler(lastFailure(row)) {
+		return false, nil
 	}
 	ctx, cancel := g.withinLease(row)
 	defer cancel()

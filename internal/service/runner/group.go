@@ -51,10 +51,7 @@ func (r *Runner) addGroup(declared *plan.Group) *group {
 		Took:          r.Telemetry.Stores.Took(dedupotel.Inbox, g.Consumer()),
 	}
 	settings.IsFromDeclaredHandler = router.IsFromDeclaredHandler
-	settings.HadHandler = func(ctx context.Context, m *broker.Message) bool {
-		r.ReadRecord(ctx) // a release may have started and crashed since the last reading
-		return hadHandler(g.router.TypeOf(m))
-	}
+	settings.HadHandler = func(ctx context.Context, m *broker.Message) (bool, error) { return r.hadHandler(ctx, g, m) }
 	if g.router.ReadsIdentity() {
 		settings.Identify = g.router.Identify
 	}

@@ -3,10 +3,13 @@ package runner
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/internal/service/plan"
 	"github.com/onceline/onceline/internal/service/roster"
+	"github.com/onceline/onceline/internal/service/warning"
 	"github.com/onceline/onceline/internal/sleep"
 )
 
@@ -28,7 +31,7 @@ func (r *Runner) startRecord(ctx context.Context) {
 			r.Report(fmt.Errorf("record the service's topics and groups: %w", err))
 		}
 
-		r.ReadRecord(attempt)
+		_ = r.ReadRecord(attempt) // Declare reads the same tables, and its error is reported
 
 		failing = err != nil
 		if failing {
@@ -48,13 +51,15 @@ func (r *Runner) startRecord(ctx context.Context) {
 
 // ReadRecord reads the topics and groups that the processes of the database have declared. After an
 // error, the last result stays.
-func (r *Runner) ReadRecord(ctx context.Context) {
+func (r *Runner) ReadRecord(ctx context.Context) error {
 	if r.Roster == nil {
-		return
+		return r.NoRoster
 	}
-	if declared, err := r.Roster.Declared(ctx); err == nil {
+	declared, err := r.Roster.Declared(ctx)
+	if err == nil {
 		r.recorded.Store(&declared)
 	}
+	return err
 }
 
 // RecordedKeep returns the Keep of a topic in the database's record, or zero. It makes no query.
@@ -75,6 +80,28 @@ func (r *Runner) recordedTypes(g *plan.Group) []string {
 	}
 	recorded, _ := declared.Group(g.Entity.Topic, g.Name)
 	return recorded.Types
+}
+
+// hadHandler implements [engine.Settings].HadHandler. If the role can't read the record, it warns and
+// returns false. Otherwise every crash would stall the keys of the ignored events that were in flight.
+func (r *Runner) hadHandler(ctx context.Context, g *group, m *broker.Message) (bool, error) {
+	err := r.ReadRecord(ctx) // a release may have started and crashed since the last reading
+	eventType := g.router.TypeOf(m)
+	switch {
+	case slices.Contains(r.recordedTypes(g.Group), eventType):
+		return true, nil
+	case err == nil, eventType == "":
+		return false, nil
+	case r.Roster != nil && !r.Database.IsRefusal(ctx, err):
+		return false, err
+	}
+
+	if g.Options.IgnoreOtherTypes {
+		r.Report(warning.About{Topic: g.Entity.Topic, Group: g.Name, ID: m.ID}.Errorf(
+			"this replica skips event %q, whose last attempt was interrupted, and can't check whether another release has a handler for its type %q: %w",
+			m.ID, eventType, err))
+	}
+	return false, nil
 }
 
 // recordCreation records that a group exists on the broker, if this is the group's first start.

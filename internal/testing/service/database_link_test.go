@@ -16,6 +16,8 @@ type databaseLink struct {
 	before func(context.Context) error
 	// after, if not nil, runs after a request has been applied. Its error replaces the response.
 	after func() error
+	// beforeQuery, if not nil, runs before each statement that returns rows. It must not use the pool.
+	beforeQuery func(query string) error
 }
 
 var errConnectionLost = errors.New("the connection to the database was lost")
@@ -135,6 +137,12 @@ func (s linkStatement) ExecContext(ctx context.Context, values []driver.NamedVal
 }
 
 func (s linkStatement) QueryContext(ctx context.Context, values []driver.NamedValue) (driver.Rows, error) {
+	if s.conn.beforeQuery != nil {
+		if err := s.conn.beforeQuery(s.query); err != nil {
+			return nil, err
+		}
+	}
+
 	var result linkRows
 	err := s.conn.send(ctx, values, func(on poolOrTx, args []any) error {
 		rows, err := on.Query(s.query, args...)

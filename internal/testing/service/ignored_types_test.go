@@ -4,6 +4,8 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -130,26 +132,72 @@ func TestInterruptedEventIsNotSkippedAfterARollback(t *testing.T) {
 	}
 }
 
-// The old replica is running before the other one records its handler.
+// interruptRefund gives a replica without the handler a stored refund whose attempt has no result. That
+// replica is running before the other one records its handler.
+func (y *system) interruptRefund(hadHandler bool, beforeRetry func()) {
+	old := y.startRelease(nil, onceline.IgnoreOtherTypes())
+	time.Sleep(time.Second)
+	pause := onceline.Pause{Topic: "orders", Group: "billing"}
+	check(y.T, old.Pause(y.Context(), pause))
+	y.publish(old, "k-0")
+	y.awaitRows(1, waitingRows)
+	if hadHandler {
+		r := y.startRelease(succeed, onceline.IgnoreOtherTypes())
+		time.Sleep(time.Second)
+		r.stop()
+	}
+
+	y.exec("UPDATE onceline_failed SET starts = 1")
+	beforeRetry()
+	check(y.T, old.Resume(y.Context(), pause, onceline.ResumeOptions{}))
+	time.Sleep(10 * time.Second)
+}
+
 func TestInterruptedEventIsSkippedOnlyIfItsTypeNeverHadAHandler(t *testing.T) {
 	for hadHandler, want := range map[bool]int{false: 0, true: 1} {
 		inVirtualTime(t, func(y *system) {
-			old := y.startRelease(nil, onceline.IgnoreOtherTypes())
-			time.Sleep(time.Second)
-			pause := onceline.Pause{Topic: "orders", Group: "billing"}
-			check(y.T, old.Pause(y.Context(), pause))
-			y.publish(old, "k-0")
-			y.awaitRows(1, waitingRows)
-			if hadHandler {
-				r := y.startRelease(succeed, onceline.IgnoreOtherTypes())
-				time.Sleep(time.Second)
-				r.stop()
-			}
+			y.interruptRefund(hadHandler, func() {})
+			equal(y.T, "waiting events", []int{y.count(waitingRows)}, want)
+			equal(y.T, "reported", []bool{y.reported(`skips event "k-0"`)}, false)
+		})
+	}
+}
 
-			y.exec("UPDATE onceline_failed SET starts = 1")
-			check(y.T, old.Resume(y.Context(), pause, onceline.ResumeOptions{}))
+func TestInterruptedEventWaitsWhileTheRecordIsUnreachable(t *testing.T) {
+	for hadHandler, want := range map[bool]int{false: 0, true: 1} {
+		inVirtualTime(t, func(y *system) {
+			var isDown atomic.Bool
+			y.through(databaseLink{beforeQuery: func(query string) error {
+				if isDown.Load() && strings.Contains(query, "onceline_declared") {
+					return &net.OpError{Op: "read", Net: "tcp", Err: errConnectionLost}
+				}
+				return nil
+			}})
+			y.interruptRefund(hadHandler, func() { isDown.Store(true) })
+			equal(y.T, "waiting events during the outage", []int{y.count(waitingRows + " AND attempts = 0")}, 1)
+			equal(y.T, "reported", []bool{y.reported(`event "k-0": the attempt was abandoned`)}, true)
+
+			isDown.Store(false)
 			time.Sleep(10 * time.Second)
 			equal(y.T, "waiting events", []int{y.count(waitingRows)}, want)
+		})
+	}
+}
+
+func TestInterruptedEventIsSkippedWithAWarningIfThereIsNoRecord(t *testing.T) {
+	for _, since := range []string{"before Open", "during Run"} {
+		t.Run(since, func(t *testing.T) {
+			inVirtualTime(t, func(y *system) {
+				drop := func() { y.exec("DROP TABLE IF EXISTS onceline_declared") }
+				if since == "before Open" {
+					check(y.T, y.open().Close())
+					drop()
+					y.config.Store.NoMigrate = true
+				}
+				y.interruptRefund(false, drop)
+				equal(y.T, "waiting events", []int{y.count(waitingRows)}, 0)
+				equal(y.T, "reported", []bool{y.reported(`skips event "k-0"`)}, true)
+			})
 		})
 	}
 }
