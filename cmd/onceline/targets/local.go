@@ -14,8 +14,9 @@ import (
 )
 
 // startServer is the timeout for starting a real server, which may have to be downloaded
-// first.
-const startServer = 5 * time.Minute
+// first. Installing LocalStack takes a minute of CPU time, while the other targets keep the
+// machine busy. A server that hangs has a shorter timeout of its own.
+const startServer = 15 * time.Minute
 
 // Progress is called with each step of starting a target's server.
 type Progress func(target, step string)
