@@ -101,6 +101,10 @@ async function kafka() {
     return publish((payout) => producer.send({ topic, messages: [{ key: payout.id, value: JSON.stringify(payout) }] }));
   }
   const consumer = client.consumer({ groupId: "ledger", sessionTimeout: 6000, maxWaitTimeInMs: 500 });
+  // KafkaJS stops for good after a refused commit, and a concurrent commit can keep the process alive.
+  consumer.on(consumer.events.CRASH, ({ payload }) => {
+    if (!payload.restart) process.exit(1);
+  });
   await consumer.subscribe({ topic, fromBeginning: true });
   await consumer.run({
     autoCommit: false,
