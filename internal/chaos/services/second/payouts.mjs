@@ -101,7 +101,7 @@ async function kafka() {
     return publish((payout) => producer.send({ topic, messages: [{ key: payout.id, value: JSON.stringify(payout) }] }));
   }
   const consumer = client.consumer({ groupId: "ledger", sessionTimeout: 6000, maxWaitTimeInMs: 500 });
-  // KafkaJS stops for good after a refused commit, and a concurrent commit can keep the process alive.
+  // A refused commit stops the consumer permanently, but does not always end the process.
   consumer.on(consumer.events.CRASH, ({ payload }) => {
     if (!payload.restart) process.exit(1);
   });
