@@ -10,7 +10,7 @@
 // definitions.json is only a warning. Each broker checks its own entities when it starts,
 // so localstack.StartWith can also return an [Error].
 //
-// docs/reference/emulator-config.md describes the formats.
+// docs/reference/emulators.md describes the formats.
 package configfile
 
 import (

@@ -77,8 +77,8 @@ func TestOwnFormat(t *testing.T) {
 }
 
 func TestReferenceShowsTheExample(t *testing.T) {
-	if !bytes.Contains(must(os.ReadFile("../../docs/reference/emulator-config.md")), must(os.ReadFile("testdata/onceline.yaml"))) {
-		t.Error("the example in emulator-config.md differs from testdata/onceline.yaml")
+	if !bytes.Contains(must(os.ReadFile("../../docs/reference/emulators.md")), must(os.ReadFile("testdata/onceline.yaml"))) {
+		t.Error("the example in emulators.md differs from testdata/onceline.yaml")
 	}
 }
 

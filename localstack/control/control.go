@@ -7,7 +7,7 @@
 // Requests from web pages of other origins are refused. Without [Options.Token], only
 // loopback clients are served.
 //
-// openapi.yaml in this directory and docs/reference/control-api.md describe the API.
+// openapi.yaml in this directory and docs/reference/emulators.md describe the API.
 package control
 
 import (
