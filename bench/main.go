@@ -3,7 +3,7 @@
 // River. It prints a Markdown table for each comparison. Progress goes to standard error. The exit
 // code is 1 if a contender failed or lost a message, and 2 for a usage error.
 //
-// See docs/reference/speed.md for the method.
+// README.md in this directory has the flags and the method.
 package main
 
 import (
