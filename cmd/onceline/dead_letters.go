@@ -85,7 +85,7 @@ broker has the copy. Without a filter, every message is selected. A message stay
 if it failed in another topic, or if its group is gone or may filter the copy out.
 
 On SQS and RabbitMQ queues, the copy goes straight to the group's queue. Elsewhere it goes to the
-topic, and other groups skip it if they use Consume of a release after v0.3.0.
+topic, and other groups skip it if they use Consume.
 
 If the broker reports that the group has no consumer, the command warns and still moves the
 messages. If another group has replaced it, give --all-groups; --dry-run shows the warning first.

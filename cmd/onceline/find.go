@@ -34,7 +34,7 @@ separate databases, run it on both.
 waits or is a dead letter, it is also found without the source.
 
 The database knows a group that has stored events, or whose replica has recorded it. For any other
-group, such as one on v0.4.0, give both --topic and --group.
+group, give both --topic and --group.
 
 --json prints an object on each line, with topic, group (absent for the outbox), id, state, paused,
 running, error, attempts, due (RFC 3339, or null) and waits_for. Without it, the topics in which the

@@ -39,7 +39,7 @@ func newPause() *cobra.Command {
 		Short: "Stop a service's group, or its sending, on all replicas",
 		Long: `Pause a group, or the sending of topics, in a service built on package onceline. The pause is
 stored in the database. It covers all replicas and "onceline relay", and lasts until
-"onceline resume". Replicas and relays of v0.4.0 and earlier ignore it.
+"onceline resume".
 
 A paused group keeps receiving, and stores its events without attempts. While sending is paused,
 requests succeed, and their events wait in the outbox. --all also covers topics that are added later.
