@@ -7,7 +7,8 @@
 #
 # Each service has the profile of its name; "brokers" and "databases" are all of
 # theirs. Nothing listens beyond the loopback, and nothing is kept: data live and
-# die with the containers. localstack/README.md says more.
+# die with the containers. This project has not run the images; see
+# localstack/README.md.
 name: onceline
 
 x-check: &check
@@ -71,7 +72,7 @@ services:
       test: [CMD, wget, -q, -O, /dev/null, "http://127.0.0.1:8222/healthz?js-enabled-only=true"]
 
   kafka:
-    image: apache/kafka:4.2.0
+    image: apache/kafka:4.4.0
     profiles: [kafka, brokers]
     environment:
       KAFKA_HEAP_OPTS: -Xmx512m

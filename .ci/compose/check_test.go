@@ -72,7 +72,7 @@ func TestEachRuleIsSeen(t *testing.T) {
 		{"a file that isn't there", "compose/nats/nats.conf:", "compose/nats/other.conf:", "nats: mounted file"},
 		{"a writable file", "/etc/nats/onceline.conf:ro", "/etc/nats/onceline.conf", "nats.conf is mounted writable"},
 		{"a service that isn't there", "      servicebus-sql:\n        condition", "      sql:\n        condition", "sql"},
-		{"an image that the page doesn't name", "apache/kafka:4.2.0", "apache/kafka:4.2.9", "kafka: README.md doesn't name its image"},
+		{"an image that the page doesn't name", "apache/kafka:4.4.0", "apache/kafka:4.4.9", "kafka: README.md doesn't name its image"},
 		{"the host's network", "    hostname: rabbitmq #", "    network_mode: host\n    hostname: rabbitmq #", "rabbitmq: it has the host's rights"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
