@@ -46,7 +46,7 @@ func Pages() map[string]string {
 
 func claimsPage() string {
 	var b bytes.Buffer
-	b.WriteString(Generated + "# Claims\n\nA claim is one question that `onceline verify` tests on every broker. Its possible answers are listed from weakest to strongest. The [boundary pages](../README.md#evidence) give each adapter's declared answers.\n")
+	b.WriteString(Generated + "# Claims\n\nA claim is one question that `onceline verify` tests on every broker. Its possible answers are listed from weakest to strongest. The [boundary pages](../README.md#look-up-a-vendor) give each adapter's declared answers.\n")
 	hop := 0
 	previous := ""
 	for _, c := range conformance.Claims() {
