@@ -274,12 +274,7 @@ func (l *link) send(ctx context.Context, frames []byte) error {
 		if err := ctx.Err(); err != nil {
 			return context.Cause(ctx)
 		}
-		stop := context.AfterFunc(ctx, func() { _ = l.nc.SetWriteDeadline(time.Unix(1, 0)) })
-		defer func() {
-			if !stop() {
-				_ = l.nc.SetWriteDeadline(time.Time{})
-			}
-		}()
+		defer l.interruptWriteLocked(ctx)()
 	}
 	_, err := l.nc.Write(frames)
 	if err != nil {
@@ -288,6 +283,23 @@ func (l *link) send(ctx context.Context, frames []byte) error {
 	}
 	l.lastWrite.Store(time.Now().UnixNano())
 	return nil
+}
+
+// interruptWriteLocked makes a write fail when ctx ends. The caller holds l.write until the returned
+// function has returned. The socket then has no deadline, so ctx can't affect another caller's write.
+func (l *link) interruptWriteLocked(ctx context.Context) (restore func()) {
+	deadlineSet := make(chan struct{})
+	stop := context.AfterFunc(ctx, func() {
+		defer close(deadlineSet)
+		_ = l.nc.SetWriteDeadline(time.Unix(1, 0))
+	})
+	return func() {
+		if stop() {
+			return
+		}
+		<-deadlineSet
+		_ = l.nc.SetWriteDeadline(time.Time{})
+	}
 }
 
 // errLink marks a failure after which the broker may or may not have the request.
