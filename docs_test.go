@@ -10,8 +10,8 @@ import (
 
 var goBlock = regexp.MustCompile("(?ms)^ *```go\n(.*?)^ *```")
 
-// TestSnippets checks that each Go block in the README and the guides is cut from a Go
-// file of this repository, so that the compiler has seen it.
+// TestSnippets checks that each Go block in the README, the guides and the brokers' pages is
+// cut from a Go file of this repository, so that the compiler has seen it.
 func TestSnippets(t *testing.T) {
 	unindent := func(text string) string {
 		var b strings.Builder
@@ -20,12 +20,13 @@ func TestSnippets(t *testing.T) {
 		}
 		return b.String() + "\n"
 	}
+	dirs := []string{filepath.Join("docs", "guides"), filepath.Join("docs", "reference", "brokers")}
 	var sources []string
 	pages := map[string]string{}
 	eachFile(t, func(path, text string) {
 		if filepath.Ext(path) == ".go" {
 			sources = append(sources, unindent(text))
-		} else if path == "README.md" || filepath.Dir(path) == filepath.Join("docs", "guides") {
+		} else if path == "README.md" || slices.Contains(dirs, filepath.Dir(path)) {
 			pages[path] = text
 		}
 	})

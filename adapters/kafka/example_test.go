@@ -96,3 +96,21 @@ func ExampleNew() {
 	// Stored
 	// order-17 Confirmed <nil>
 }
+
+// This example connects by URL, and creates a group with a dead-letter topic.
+// It needs a cluster, so the tests only compile it.
+func Example_open() {
+	ctx := context.Background()
+	conn, err := broker.Open(ctx, "kafka://127.0.0.1:9092?partitions=12")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer conn.Close(context.Background())
+
+	// Ensure creates the topics orders and orders-dead. The consumer group billing
+	// appears when its first receiver joins.
+	billing := broker.Entity{Topic: "orders", Group: "billing", DeadLetter: "orders-dead", MaxDeliveries: 20}
+	if err := conn.Ensure(ctx, billing); err != nil {
+		log.Fatal(err)
+	}
+}

@@ -3,6 +3,7 @@ package memory_test
 import (
 	"context"
 	"fmt"
+	"log"
 	"time"
 
 	"github.com/onceline/onceline/adapters/memory"
@@ -89,4 +90,22 @@ func ExampleNamed() {
 	// Output:
 	// <nil>
 	// open mem://shop: lease is 5s, but 6s is requested: conflict
+}
+
+// This example connects by URL, and creates a group with a dead-letter topic.
+func Example_open() {
+	ctx := context.Background()
+	conn, err := broker.Open(ctx, "mem://my-test")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer memory.Named("my-test").Close() // the broker outlives its connections
+	defer conn.Close(context.Background())
+
+	// Ensure creates the topic orders with the subscription orders/billing, and the
+	// topic orders-dead with the subscription orders-dead/dead-letters.
+	billing := broker.Entity{Topic: "orders", Group: "billing", DeadLetter: "orders-dead", MaxDeliveries: 20}
+	if err := conn.Ensure(ctx, billing); err != nil {
+		log.Fatal(err)
+	}
 }

@@ -64,3 +64,21 @@ func Example() {
 	// Duplicate
 	// order-17 "two teapots": Confirmed
 }
+
+// This example connects by URL, and creates a group with a dead-letter topic.
+// It needs a server, so the tests only compile it.
+func Example_open() {
+	ctx := context.Background()
+	conn, err := broker.Open(ctx, "nats://127.0.0.1:4222?max-age=72h")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer conn.Close(context.Background())
+
+	// Ensure creates the stream orders with the consumer billing, and the stream
+	// orders-dead with the consumer dead-letters.
+	billing := broker.Entity{Topic: "orders", Group: "billing", DeadLetter: "orders-dead", MaxDeliveries: 20}
+	if err := conn.Ensure(ctx, billing); err != nil {
+		log.Fatal(err)
+	}
+}

@@ -63,3 +63,21 @@ func ExampleBoundaryExactlyOnce() {
 	fmt.Println(b.Entries["settle.answer"].Declared, b.Entries["publish.dedup.new-producer"].Declared)
 	// Output: confirmed twice
 }
+
+// This example connects by URL, and creates a group with a dead-letter topic.
+// It needs a Google Cloud project, so the tests only compile it.
+func Example_open() {
+	ctx := context.Background()
+	conn, err := broker.Open(ctx, "pubsub:///my-project?exactly-once=true")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer conn.Close(context.Background())
+
+	// Ensure creates the topic orders with the subscription orders.billing, and the
+	// topic orders-dead with the subscription orders-dead.dead-letters.
+	billing := broker.Entity{Topic: "orders", Group: "billing", DeadLetter: "orders-dead", MaxDeliveries: 20}
+	if err := conn.Ensure(ctx, billing); err != nil {
+		log.Fatal(err)
+	}
+}

@@ -61,3 +61,21 @@ func Example() {
 	// Stored
 	// order-17 "two teapots" attempt 1: Sent
 }
+
+// This example connects by URL, and creates a group with a dead-letter topic.
+// It needs a node, so the tests only compile it.
+func Example_open() {
+	ctx := context.Background()
+	conn, err := broker.Open(ctx, "rabbitmq://127.0.0.1:5672/")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer conn.Close(context.Background())
+
+	// Ensure creates the exchange orders with the quorum queue orders/billing, and the
+	// exchange orders-dead with the queue orders-dead/dead-letters.
+	billing := broker.Entity{Topic: "orders", Group: "billing", DeadLetter: "orders-dead", MaxDeliveries: 20}
+	if err := conn.Ensure(ctx, billing); err != nil {
+		log.Fatal(err)
+	}
+}

@@ -63,3 +63,21 @@ func Example() {
 	// Accepted
 	// order-17 two apples Confirmed
 }
+
+// This example connects by URL, and creates a group with a dead-letter topic.
+// It needs an Azure namespace, so the tests only compile it.
+func Example_open() {
+	ctx := context.Background()
+	conn, err := broker.Open(ctx, "servicebus://my-namespace.servicebus.windows.net")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer conn.Close(context.Background())
+
+	// Ensure creates the topic orders with the subscription billing, and the topic
+	// orders-dead with the subscription dead-letters.
+	billing := broker.Entity{Topic: "orders", Group: "billing", DeadLetter: "orders-dead", MaxDeliveries: 20}
+	if err := conn.Ensure(ctx, billing); err != nil {
+		log.Fatal(err)
+	}
+}

@@ -3,6 +3,7 @@ package sqs_test
 import (
 	"context"
 	"fmt"
+	"log"
 	"net/http/httptest"
 	"strings"
 
@@ -64,4 +65,22 @@ func Example() {
 	// Accepted <nil>
 	// customer-4 order-17 two chairs: Confirmed <nil>
 	// IDs are compared in the topic
+}
+
+// This example connects by URL, and creates a group with a dead-letter topic.
+// It needs an AWS account, so the tests only compile it.
+func Example_open() {
+	ctx := context.Background()
+	conn, err := broker.Open(ctx, "sqs:///?region=eu-west-1&fanout=sns")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer conn.Close(context.Background())
+
+	// Ensure creates the SNS topic orders with the queue orders_billing. Dead letters
+	// go to the queue orders-dead_dead-letters.
+	billing := broker.Entity{Topic: "orders", Group: "billing", DeadLetter: "orders-dead", MaxDeliveries: 20}
+	if err := conn.Ensure(ctx, billing); err != nil {
+		log.Fatal(err)
+	}
 }
