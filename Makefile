@@ -19,7 +19,7 @@ check: ## Vet and test the changed packages on the installed databases, and list
 	@.ci/check-changes $(BASE)
 
 test: ## Run the tests that need no installed server
-	go test ./...
+	go test ./... -vet=off -p 4
 
 lint: ## Check formatting, if headers and go.mod, then run go vet, staticcheck, shellcheck, ruff, mypy, eslint and tsc
 	@unformatted=$$(gofmt -l .); test -z "$$unformatted" || { echo "not formatted: $$unformatted"; exit 1; }

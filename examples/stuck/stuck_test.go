@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onceline/onceline/internal/testing/servertest"
 	"github.com/onceline/onceline/internal/testing/testnet"
 	"github.com/onceline/onceline/localstack"
 )
@@ -53,7 +54,11 @@ func TestGuideDeadLettersInABroker(t *testing.T) {
 	}
 	for _, name := range []string{"sqs", "pubsub", "servicebus", "rabbitmq", "nats", "kafka"} {
 		t.Run(name, func(t *testing.T) {
+			if name != "nats" {
+				servertest.SkipUnlessAllEmulators(t)
+			}
 			t.Parallel()
+
 			stack, err := localstack.Start(t.Context(), name)
 			if err != nil {
 				t.Fatal(err)

@@ -17,6 +17,7 @@ import (
 	"github.com/onceline/onceline/broker/driver"
 	"github.com/onceline/onceline/deadletter"
 	"github.com/onceline/onceline/internal/bubbletest"
+	"github.com/onceline/onceline/internal/testing/servertest"
 	"github.com/onceline/onceline/localstack"
 	"github.com/onceline/onceline/localstack/servers"
 )
@@ -41,6 +42,9 @@ func TestRepairRules(t *testing.T) {
 	for _, m := range inspectionModes {
 		for _, rule := range repairRules {
 			t.Run(m.name+"/"+rule.name, func(t *testing.T) {
+				if m.name != "memory" && m.name != "nats" {
+					servertest.SkipUnlessAllEmulators(t)
+				}
 				bubbletest.Run(t, func(t *testing.T) { rule.check(newRepair(t, m, startBroker(t, m.mode).observer, rule.name)) })
 			})
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/conformance"
 	"github.com/onceline/onceline/internal/bubbletest"
+	"github.com/onceline/onceline/internal/testing/servertest"
 	"github.com/onceline/onceline/localstack"
 	"github.com/onceline/onceline/localstack/memnet"
 	localrabbitmq "github.com/onceline/onceline/localstack/rabbitmq"
@@ -30,6 +31,9 @@ func TestConformance(t *testing.T) {
 	test := func(target conformance.Target, checkPermissions func(t *testing.T)) {
 		target.Soak = quickSoak
 		t.Run(target.Name, func(t *testing.T) {
+			if target.Name != serviceBusSessionsTarget().Name {
+				servertest.SkipUnlessAllEmulators(t)
+			}
 			t.Parallel()
 			conformance.Test(t, target, func(o *conformance.Options) { o.Timeout, o.Parallel = 5*time.Minute, 5 })
 			checkPermissions(t)

@@ -21,6 +21,7 @@ import (
 	_ "github.com/onceline/onceline/adapters/servicebus"
 	_ "github.com/onceline/onceline/adapters/sqs"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/testing/servertest"
 	"github.com/onceline/onceline/internal/testing/testnet"
 	"github.com/onceline/onceline/localstack"
 )
@@ -31,15 +32,22 @@ var (
 )
 
 // onEachBroker runs a test on SQLite and each mode, which is an emulator and a URL parameter.
+// Without ONCELINE_EMULATORS=all it runs only one mode: the first of NATS, or else the first.
 func onEachBroker(t *testing.T, modes []string, test func(y *system, e localstack.Emulator)) {
+	defaultMode := max(0, slices.IndexFunc(modes, func(mode string) bool { return strings.HasPrefix(mode, "nats") }))
+
 	// Under the race detector, the polls of ten modes' replicas can use up a busy machine's cores.
 	running := make(chan struct{}, 4)
 	var all sync.WaitGroup
-	for _, mode := range modes {
+	for i, mode := range modes {
 		all.Go(func() {
 			running <- struct{}{}
 			defer func() { <-running }()
 			t.Run(mode, func(t *testing.T) {
+				if i != defaultMode {
+					servertest.SkipUnlessAllEmulators(t)
+				}
+
 				name, parameter, _ := strings.Cut(mode, " ")
 				stack, err := localstack.Start(t.Context(), name)
 				check(t, err)

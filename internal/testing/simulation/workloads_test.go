@@ -21,15 +21,15 @@ func wantsAllModes() bool {
 	return *allModes || strings.Contains(flag.Lookup("test.run").Value.String(), "/")
 }
 
-// selectedModes returns the modes that a workload runs on, or nil for all. The default is a mode
-// of each adapter, and fewer if a run is expensive.
+// selectedModes returns the modes that a workload runs on, or nil for all. With the tag
+// synctests, the default is a mode of each adapter, and fewer if a run is expensive.
 func selectedModes(w sim.Workload) []string {
 	switch {
 	case wantsAllModes():
 		return nil
 	case w.Name == "large-bodies":
 		return []string{"kafka-group"}
-	case builtWith("-race", "true"):
+	case builtWith("-race", "true"), !builtWith("-tags", "synctests"):
 		return []string{"memory", "memory+ordered"}
 	}
 	return []string{"memory", "memory+ordered", "sqs-fifo", "pubsub", "servicebus-queue", "rabbitmq-quorum", "nats", "kafka-group+ordered"}
@@ -61,10 +61,14 @@ func TestWorkloads(t *testing.T) {
 	for _, w := range sim.Workloads() {
 		t.Run(w.Name, func(t *testing.T) {
 			t.Parallel()
+			selected := selectedModes(w)
 			run := func(name string, m sim.Mode) {
-				if selected := selectedModes(w); selected == nil || slices.Contains(selected, name) {
-					t.Run(name, func(t *testing.T) { runWorkload(t, w, m) })
-				}
+				t.Run(name, func(t *testing.T) {
+					if selected != nil && !slices.Contains(selected, name) {
+						t.Skip("repeats a workload on a further mode: add -tags synctests and -sim.all")
+					}
+					runWorkload(t, w, m)
+				})
 			}
 			for _, m := range modes() {
 				run(m.Name, m)
