@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/onceline/onceline/internal/emulator"
 	"github.com/onceline/onceline/localstack/entity"
-	"github.com/onceline/onceline/localstack/internal/emulator"
 )
 
 // ErrClosed is returned by the methods of an emulator after its Close.

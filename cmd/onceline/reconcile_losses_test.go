@@ -18,12 +18,12 @@ import (
 	service "github.com/onceline/onceline"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/internal/dbserver"
 	"github.com/onceline/onceline/internal/service/reconcile"
 	"github.com/onceline/onceline/internal/sleep"
 	"github.com/onceline/onceline/internal/testing/servertest"
 	"github.com/onceline/onceline/internal/testing/testnet"
 	"github.com/onceline/onceline/localstack"
-	"github.com/onceline/onceline/localstack/servers"
 )
 
 // By default each loss and each database is tested at least once. ONCELINE_CRASHES=1 selects all
@@ -74,7 +74,7 @@ func TestRestoreRepairsEachLossUnderTraffic(t *testing.T) {
 type lossRig struct {
 	*testing.T
 	kind          string
-	server        *servers.Database // nil for SQLite
+	server        *dbserver.Database // nil for SQLite
 	emulator      localstack.Emulator
 	broker        string
 	noDeadLetters bool // the group has no dead-letter topic in the broker

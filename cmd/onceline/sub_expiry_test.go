@@ -7,13 +7,13 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/onceline/onceline/broker"
-	"github.com/onceline/onceline/internal/testing/servertest"
+	"github.com/onceline/onceline/internal/testing/natstest"
 )
 
 // Without --fan-out, the stream also has the subjects below the topic, which the group doesn't receive.
 func TestSubWarnsOfRemovedMessagesAndExitsWithZero(t *testing.T) {
 	t.Parallel()
-	url := servertest.NATS(t).URL() + "?max-age=1h"
+	url := natstest.Start(t).URL() + "?max-age=1h"
 	c, err := broker.Open(t.Context(), url)
 	if err != nil {
 		t.Fatal(err)

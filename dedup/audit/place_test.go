@@ -19,7 +19,8 @@ import (
 	_ "modernc.org/sqlite"             // the driver sqlite
 
 	"github.com/onceline/onceline/dedup/audit"
-	"github.com/onceline/onceline/localstack/servers"
+	"github.com/onceline/onceline/internal/dbserver"
+	"github.com/onceline/onceline/internal/launch"
 )
 
 // place is a database in which a test makes tables.
@@ -43,14 +44,14 @@ func onSQLite(t testing.TB) *place {
 
 // start starts a server, until the end of the whole test, as the tests of the stores do: where ONCELINE_LOCAL or
 // ONCELINE_REQUIRE asks for it.
-func start(whole, t testing.TB, name string, run func(context.Context, ...servers.ServerOption) (*servers.Database, error)) *servers.Database {
+func start(whole, t testing.TB, name string, run func(context.Context, launch.Config) (*dbserver.Database, error)) *dbserver.Database {
 	t.Helper()
 	wanted := slices.Contains(strings.Split(os.Getenv("ONCELINE_REQUIRE"), ","), name)
 	if os.Getenv("ONCELINE_LOCAL") == "" && !wanted {
 		t.Skipf("needs a server of %[1]s: set ONCELINE_LOCAL=1 or ONCELINE_REQUIRE=%[1]s", name)
 	}
-	server, err := run(context.Background())
-	if errors.Is(err, servers.ErrNotInstalled) && !wanted {
+	server, err := run(context.Background(), launch.Config{})
+	if errors.Is(err, launch.ErrNotInstalled) && !wanted {
 		t.Skip(err)
 	}
 	if err != nil {
@@ -66,7 +67,7 @@ func start(whole, t testing.TB, name string, run func(context.Context, ...server
 
 func onPostgres(whole, t testing.TB) *place {
 	t.Helper()
-	server := start(whole, t, "postgres", servers.StartPostgres)
+	server := start(whole, t, "postgres", dbserver.StartPostgres)
 	db, err := sql.Open("pgx", server.URL())
 	if err != nil {
 		t.Fatal(err)
@@ -77,7 +78,7 @@ func onPostgres(whole, t testing.TB) *place {
 
 func onMariaDB(whole, t testing.TB) *place {
 	t.Helper()
-	server := start(whole, t, "mariadb", servers.StartMariaDB)
+	server := start(whole, t, "mariadb", dbserver.StartMariaDB)
 	u, err := url.Parse(server.URL())
 	if err != nil {
 		t.Fatal(err)

@@ -12,7 +12,7 @@ import (
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/internal/storetest"
 	"github.com/onceline/onceline/dedup/mysql"
-	"github.com/onceline/onceline/internal/testing/servertest"
+	"github.com/onceline/onceline/internal/testing/natstest"
 	"github.com/onceline/onceline/localstack"
 )
 
@@ -40,7 +40,7 @@ func TestRelayKilled(t *testing.T) {
 	server := start(t)
 	db := newDatabase(t, server, connect(t, server, ""))
 	s := open(t, db, mysql.Options{})
-	e := servertest.NATS(t)
+	e := natstest.Start(t)
 	var name string
 	if err := db.QueryRow("SELECT database()").Scan(&name); err != nil {
 		t.Fatal(err)

@@ -11,14 +11,14 @@ import (
 
 	driversql "github.com/go-sql-driver/mysql"
 	"github.com/onceline/onceline/dedup/mysql"
+	"github.com/onceline/onceline/internal/dbserver"
 	"github.com/onceline/onceline/internal/testing/servertest"
-	"github.com/onceline/onceline/localstack/servers"
 )
 
 var shared servertest.Shared
 
 // start returns the server that all tests share.
-func start(t testing.TB) *servers.Database {
+func start(t testing.TB) *dbserver.Database {
 	t.Helper()
 	return shared.Get(t, servertest.MySQL)
 }
@@ -32,7 +32,7 @@ func either(mariadb, mysql string) string {
 }
 
 // dsn is the address of a database of the server, "" for the first.
-func dsn(t testing.TB, server *servers.Database, name string, more ...string) string {
+func dsn(t testing.TB, server *dbserver.Database, name string, more ...string) string {
 	t.Helper()
 	u, err := url.Parse(server.URL())
 	if err != nil {
@@ -45,7 +45,7 @@ func dsn(t testing.TB, server *servers.Database, name string, more ...string) st
 }
 
 // connect opens a database of the server, "" for the first.
-func connect(t testing.TB, server *servers.Database, name string, more ...string) *sql.DB {
+func connect(t testing.TB, server *dbserver.Database, name string, more ...string) *sql.DB {
 	t.Helper()
 	config, err := driversql.ParseDSN(dsn(t, server, name, more...))
 	if err != nil {
@@ -79,7 +79,7 @@ func exec(t testing.TB, db *sql.DB, queries ...string) {
 var databases atomic.Int64
 
 // newDatabase makes a database that no other test uses, with a ledger in it.
-func newDatabase(t testing.TB, server *servers.Database, first *sql.DB, more ...string) *sql.DB {
+func newDatabase(t testing.TB, server *dbserver.Database, first *sql.DB, more ...string) *sql.DB {
 	t.Helper()
 	name := fmt.Sprint("test", databases.Add(1))
 	exec(t, first, "CREATE DATABASE "+name)

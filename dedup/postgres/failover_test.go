@@ -10,7 +10,8 @@ import (
 
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/postgres"
-	"github.com/onceline/onceline/localstack/servers"
+	"github.com/onceline/onceline/internal/dbserver"
+	"github.com/onceline/onceline/internal/launch"
 )
 
 // TestFailover: a standby that is behind takes over, and has of a commit that was
@@ -49,7 +50,7 @@ func TestFailover(t *testing.T) {
 	apply("behind", dedup.Applied)
 	must(primary.Close(t.Context()))
 
-	standby, err := servers.StartPostgres(t.Context(), servers.ServerDataDir(dir))
+	standby, err := dbserver.StartPostgres(t.Context(), launch.Config{DataDir: dir})
 	must(err)
 	t.Cleanup(func() { must(standby.Close(context.Background())) })
 	p = connect(t, standby, 2)

@@ -16,7 +16,7 @@ import (
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/internal/storetest"
 	"github.com/onceline/onceline/dedup/postgres"
-	"github.com/onceline/onceline/internal/testing/servertest"
+	"github.com/onceline/onceline/internal/testing/natstest"
 	"github.com/onceline/onceline/localstack"
 )
 
@@ -57,7 +57,7 @@ func TestRelayKilled(t *testing.T) {
 	db := start(t)
 	p := connect(t, db, 10)
 	s, schema := open(t, p, postgres.Options{})
-	e := servertest.NATS(t)
+	e := natstest.Start(t)
 	storetest.RelayKills[pgx.Tx]{
 		Driver: s, Broker: e.URL(), Kills: 4, Messages: 240,
 		Fault: func() {

@@ -12,12 +12,12 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/postgres"
+	"github.com/onceline/onceline/internal/dbserver"
 	"github.com/onceline/onceline/internal/testing/logtest"
-	"github.com/onceline/onceline/localstack/servers"
 )
 
 // openPath opens the server's database with a search_path.
-func openPath(t *testing.T, server *servers.Database, path string, o dedup.OpenOptions) *dedup.DB {
+func openPath(t *testing.T, server *dbserver.Database, path string, o dedup.OpenOptions) *dedup.DB {
 	t.Helper()
 	o.NoMaintenance = true
 	db, err := dedup.Open(t.Context(), server.URL()+"&search_path="+url.PathEscape(path), o)

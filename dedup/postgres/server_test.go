@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/onceline/onceline/internal/dbserver"
 	"github.com/onceline/onceline/internal/testing/servertest"
-	"github.com/onceline/onceline/localstack/servers"
 )
 
 // start starts a server for the test alone.
-func start(t testing.TB) *servers.Database {
+func start(t testing.TB) *dbserver.Database {
 	t.Helper()
 	return servertest.Postgres(t)
 }
@@ -25,7 +25,7 @@ type pool struct {
 }
 
 // connect opens a pool on a database of its own.
-func connect(t testing.TB, db *servers.Database, size int) *pool {
+func connect(t testing.TB, db *dbserver.Database, size int) *pool {
 	t.Helper()
 	return connectURL(t, db.URL(), size)
 }

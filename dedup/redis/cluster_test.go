@@ -10,8 +10,8 @@ import (
 
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/redis"
+	"github.com/onceline/onceline/internal/dbserver"
 	"github.com/onceline/onceline/internal/testing/servertest"
-	"github.com/onceline/onceline/localstack/servers"
 	"github.com/redis/rueidis"
 )
 
@@ -65,7 +65,7 @@ func (c timingOut) Do(ctx context.Context, command rueidis.Completed) rueidis.Re
 }
 
 // connectCluster connects to a cluster, or to its first node as if that were all.
-func connectCluster(t *testing.T, cluster *servers.RedisCluster, alone bool) rueidis.Client {
+func connectCluster(t *testing.T, cluster *dbserver.RedisCluster, alone bool) rueidis.Client {
 	t.Helper()
 	option, err := rueidis.ParseURL(cluster.URL())
 	if err != nil {
@@ -144,7 +144,7 @@ func oneNode(t *testing.T, client rueidis.Client) {
 
 // nodeDown: while a node is down, messages whose keys it has wait; when it is back with
 // what it had written, each has had its effect once.
-func nodeDown(t *testing.T, cluster *servers.RedisCluster, client rueidis.Client) {
+func nodeDown(t *testing.T, cluster *dbserver.RedisCluster, client rueidis.Client) {
 	l := dedup.NewLease(open(t, client, redis.Options{Timeout: time.Second}), "down", dedup.LeaseOptions{Attempts: 100})
 	ids := make([]dedup.Key, 30)
 	for i := range ids {

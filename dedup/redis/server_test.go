@@ -5,18 +5,18 @@ import (
 
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/redis"
+	"github.com/onceline/onceline/internal/dbserver"
 	"github.com/onceline/onceline/internal/testing/servertest"
-	"github.com/onceline/onceline/localstack/servers"
 	"github.com/redis/rueidis"
 )
 
 // start starts a server for the test alone.
-func start(t testing.TB) *servers.Database {
+func start(t testing.TB) *dbserver.Database {
 	t.Helper()
 	return servertest.Redis(t)
 }
 
-func connect(t testing.TB, db *servers.Database) rueidis.Client {
+func connect(t testing.TB, db *dbserver.Database) rueidis.Client {
 	t.Helper()
 	option, err := rueidis.ParseURL(db.URL())
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/internal/storetest"
 	"github.com/onceline/onceline/dedup/sqlite"
-	"github.com/onceline/onceline/internal/testing/servertest"
+	"github.com/onceline/onceline/internal/testing/natstest"
 	"github.com/onceline/onceline/localstack"
 )
 
@@ -32,7 +32,7 @@ func relay() error {
 // TestRelayKilled: relays over embedded NATS are killed in the middle.
 func TestRelayKilled(t *testing.T) {
 	t.Parallel()
-	e := servertest.NATS(t)
+	e := natstest.Start(t)
 	path := filepath.Join(t.TempDir(), "a.db")
 	storetest.RelayKills[*sql.Tx]{
 		Driver: openFile(t, path, sqlite.Options{BusyTimeout: 3 * time.Minute}), Broker: e.URL(), Kills: 2, Messages: 80,

@@ -17,11 +17,11 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/onceline/onceline/internal/emulator"
 	"github.com/onceline/onceline/internal/proxy"
 	natsproxy "github.com/onceline/onceline/internal/proxy/nats"
 	"github.com/onceline/onceline/localstack/fault"
 	"github.com/onceline/onceline/localstack/internal/config"
-	"github.com/onceline/onceline/localstack/internal/emulator"
 	"github.com/onceline/onceline/localstack/internal/subprocess"
 )
 

@@ -9,13 +9,15 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+
+	"github.com/onceline/onceline/internal/launch"
 )
 
 // pythonEnvironment returns the interpreter of a cached virtual environment
 // that has the given requirements. pip installs them on first use. If Python,
 // venv or pip's registry is unavailable, the error wraps ErrNotInstalled.
 func (c *serverConfig) pythonEnvironment(ctx context.Context, who string, requirements []byte) (string, error) {
-	cache, err := c.cacheSubdir("python")
+	cache, err := c.CacheSubdir("python")
 	if err != nil {
 		return "", err
 	}
@@ -40,22 +42,22 @@ func (c *serverConfig) pythonEnvironment(ctx context.Context, who string, requir
 	if err := os.WriteFile(file, requirements, 0o600); err != nil {
 		return "", fmt.Errorf("localstack: %s: %w", who, err)
 	}
-	for _, step := range []serverCommand{
-		{name: "python3 -m venv", path: system, args: []string{"-m", "venv", venv}},
-		{name: "pip install", path: filepath.Join(venv, "bin", "python3"), args: []string{
+	for _, step := range []launch.Command{
+		{Name: "python3 -m venv", Path: system, Args: []string{"-m", "venv", venv}},
+		{Name: "pip install", Path: filepath.Join(venv, "bin", "python3"), Args: []string{
 			"-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps", "-r", file}},
 	} {
-		c.reportProgress("%s: %s", who, step.name)
-		step.log, step.dir = filepath.Join(work, "log"), work
-		step.env = []string{"TMPDIR=" + work} // pip doesn't clean up when it is killed
-		p, err := step.run()
+		c.ReportProgress("%s: %s", who, step.Name)
+		step.Log, step.Dir = filepath.Join(work, "log"), work
+		step.Env = []string{"TMPDIR=" + work} // pip doesn't clean up when it is killed
+		p, err := step.Run()
 		if err != nil {
 			return "", err
 		}
-		if err := p.wait(ctx); err != nil {
+		if err := p.Wait(ctx); err != nil {
 			var exit *exec.ExitError
 			if errors.As(err, &exit) {
-				return "", fmt.Errorf("%w: %s: %s: %w (on Debian the package python3-venv may be missing)%s", ErrNotInstalled, who, step.name, err, p.logTail())
+				return "", fmt.Errorf("%w: %s: %s: %w (on Debian the package python3-venv may be missing)%s", ErrNotInstalled, who, step.Name, err, p.LogTail())
 			}
 			return "", err
 		}
@@ -74,7 +76,7 @@ func (c *serverConfig) pythonEnvironment(ctx context.Context, who string, requir
 // If there is no package manager, or the installation fails, the error wraps
 // ErrNotInstalled.
 func (c *serverConfig) condaEnvironment(ctx context.Context, name, release string) (string, error) {
-	cache, err := c.cacheSubdir("conda")
+	cache, err := c.CacheSubdir("conda")
 	if err == nil {
 		cache, err = filepath.Abs(cache)
 	}
@@ -107,15 +109,15 @@ func (c *serverConfig) condaEnvironment(ctx context.Context, name, release strin
 		return "", errors.Join(fmt.Errorf("localstack: %s: %w", who, err), os.RemoveAll(work))
 	}
 	defer os.RemoveAll(tmp)
-	c.reportProgress("%s: %s create", who, filepath.Base(manager))
-	p, err := serverCommand{name: filepath.Base(manager), path: manager, dir: work, log: filepath.Join(work, "log"),
-		env:  []string{"TMPDIR=" + tmp}, // the package manager doesn't clean up when it is killed
-		args: []string{"create", "--yes", "--quiet", "--prefix", made, "--override-channels", "--channel", "conda-forge", name + "==" + release}}.run()
+	c.ReportProgress("%s: %s create", who, filepath.Base(manager))
+	p, err := launch.Command{Name: filepath.Base(manager), Path: manager, Dir: work, Log: filepath.Join(work, "log"),
+		Env:  []string{"TMPDIR=" + tmp}, // the package manager doesn't clean up when it is killed
+		Args: []string{"create", "--yes", "--quiet", "--prefix", made, "--override-channels", "--channel", "conda-forge", name + "==" + release}}.Run()
 	if err == nil {
-		err = p.wait(ctx)
+		err = p.Wait(ctx)
 	}
 	if _, failed := errors.AsType[*exec.ExitError](err); failed {
-		err = fmt.Errorf("%w: %s: %w%s", ErrNotInstalled, who, err, p.logTail())
+		err = fmt.Errorf("%w: %s: %w%s", ErrNotInstalled, who, err, p.LogTail())
 	}
 	if err == nil {
 		err = os.Symlink(made, home)

@@ -13,6 +13,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/onceline/onceline/internal/emulator"
+	"github.com/onceline/onceline/internal/launch"
 	"github.com/onceline/onceline/internal/proxy"
 	kafkaproxy "github.com/onceline/onceline/internal/proxy/kafka"
 	natsproxy "github.com/onceline/onceline/internal/proxy/nats"
@@ -20,7 +22,6 @@ import (
 	rabbitmqproxy "github.com/onceline/onceline/internal/proxy/rabbitmq"
 	sqsproxy "github.com/onceline/onceline/internal/proxy/sqs"
 	"github.com/onceline/onceline/localstack/fault"
-	"github.com/onceline/onceline/localstack/internal/emulator"
 	"github.com/onceline/onceline/localstack/rabbitmq/amqp"
 )
 
@@ -37,8 +38,8 @@ const frontDialTimeout = 5 * time.Second
 // of the broker's process. They are safe for concurrent use.
 type Fronted struct {
 	e      *emulator.Core
-	behind serverFront // the protocol-aware layer for SQS and Pub/Sub; nil for other brokers
-	bytes  bool        // the proxies forward bytes without parsing them
+	behind launch.Front // the protocol-aware layer for SQS and Pub/Sub; nil for other brokers
+	bytes  bool         // the proxies forward bytes without parsing them
 
 	mu     sync.Mutex // guards e.Proxies, which grows as Kafka nodes are discovered
 	closed bool

@@ -13,6 +13,8 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/onceline/onceline/internal/launch"
 )
 
 // findJava returns the path and version of the Java in JAVA_HOME or on PATH. Its major
@@ -58,7 +60,7 @@ const dependencyPlugin = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1
 // classPath returns the class path for a Maven project file. Maven resolves it on first
 // use. Later calls use the cached result, as long as all its files exist.
 func (c *serverConfig) classPath(ctx context.Context, who string, pom []byte) (string, error) {
-	dir, err := c.cacheSubdir("classpath")
+	dir, err := c.CacheSubdir("classpath")
 	if err != nil {
 		return "", err
 	}
@@ -71,7 +73,7 @@ func (c *serverConfig) classPath(ctx context.Context, who string, pom []byte) (s
 	if err != nil {
 		return "", fmt.Errorf("%w: %s is resolved by Maven, and there is no mvn on PATH: install Maven, on Debian the package maven", ErrNotInstalled, who)
 	}
-	c.reportProgress("%s: resolving its class path with Maven", who)
+	c.ReportProgress("%s: resolving its class path with Maven", who)
 	work, err := os.MkdirTemp("", "onceline-maven-")
 	if err != nil {
 		return "", fmt.Errorf("localstack: %s: %w", who, err)
@@ -81,20 +83,20 @@ func (c *serverConfig) classPath(ctx context.Context, who string, pom []byte) (s
 		return "", fmt.Errorf("localstack: %s: %w", who, err)
 	}
 	out := filepath.Join(work, "classpath")
-	p, err := serverCommand{
-		name: "maven for " + who, path: mvn, dir: work, log: filepath.Join(work, "log"),
+	p, err := launch.Command{
+		Name: "maven for " + who, Path: mvn, Dir: work, Log: filepath.Join(work, "log"),
 		// Keep Maven's temporary files in work, so that they are removed even if it is
 		// killed. The path is relative because mvn splits MAVEN_OPTS at spaces.
-		env:  []string{"MAVEN_OPTS=" + os.Getenv("MAVEN_OPTS") + " -Djava.io.tmpdir=."},
-		args: []string{"--batch-mode", "--quiet", "--no-transfer-progress", dependencyPlugin + ":build-classpath", "-Dmdep.outputFile=" + out},
-	}.run()
+		Env:  []string{"MAVEN_OPTS=" + os.Getenv("MAVEN_OPTS") + " -Djava.io.tmpdir=."},
+		Args: []string{"--batch-mode", "--quiet", "--no-transfer-progress", dependencyPlugin + ":build-classpath", "-Dmdep.outputFile=" + out},
+	}.Run()
 	if err != nil {
 		return "", err
 	}
-	if err := p.wait(ctx); err != nil {
+	if err := p.Wait(ctx); err != nil {
 		var exit *exec.ExitError
 		if errors.As(err, &exit) {
-			return "", fmt.Errorf("%w: %s could not be resolved: %w%s", ErrNotInstalled, who, err, p.logTail())
+			return "", fmt.Errorf("%w: %s could not be resolved: %w%s", ErrNotInstalled, who, err, p.LogTail())
 		}
 		return "", err
 	}
@@ -103,7 +105,7 @@ func (c *serverConfig) classPath(ctx context.Context, who string, pom []byte) (s
 		return "", fmt.Errorf("localstack: %s: Maven wrote no class path: %w", who, err)
 	}
 	path := string(bytes.TrimSpace(b))
-	if err := writeFileAtomically(file, []byte(path)); err != nil {
+	if err := launch.WriteFileAtomically(file, []byte(path)); err != nil {
 		return "", fmt.Errorf("localstack: %s: cache: %w", who, err)
 	}
 	return path, nil
@@ -116,21 +118,4 @@ func allExist(classPath string) bool {
 		}
 	}
 	return true
-}
-
-// writeFileAtomically replaces a file atomically, because other processes may
-// be reading it.
-func writeFileAtomically(file string, b []byte) error {
-	tmp, err := os.CreateTemp(filepath.Dir(file), filepath.Base(file)+".*")
-	if err != nil {
-		return err
-	}
-	_, err = tmp.Write(b)
-	if err = errors.Join(err, tmp.Close()); err == nil {
-		err = os.Rename(tmp.Name(), file)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(tmp.Name()))
-	}
-	return nil
 }

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/onceline/onceline/internal/launch"
 )
 
 // classArchive describes an archive of the parsed and verified classes that a
@@ -63,7 +65,7 @@ func (c *serverConfig) classArchiveArgs(ctx context.Context, a *classArchive) []
 	if a == nil || javaMajor(a.version) < minArchiveJava {
 		return nil
 	}
-	dir, err := c.cacheSubdir("classes")
+	dir, err := c.CacheSubdir("classes")
 	if err != nil {
 		return nil
 	}
@@ -92,7 +94,7 @@ func (c *serverConfig) classArchiveArgs(ctx context.Context, a *classArchive) []
 	if !state.done {
 		state.file, state.done = findArchive(prefix)
 		if !state.done {
-			c.reportProgress("%s: archiving its classes, once", a.who)
+			c.ReportProgress("%s: archiving its classes, once", a.who)
 			if state.file, err = a.create(ctx, prefix); err != nil && ctx.Err() != nil {
 				return nil
 			}
@@ -165,7 +167,7 @@ func (a *classArchive) create(ctx context.Context, prefix string) (string, error
 	}
 	sum, err := checksum(made)
 	if errors.Is(err, os.ErrNotExist) {
-		return "", writeFileAtomically(prefix+noArchive, nil)
+		return "", launch.WriteFileAtomically(prefix+noArchive, nil)
 	}
 	if err != nil {
 		return "", err

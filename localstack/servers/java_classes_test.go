@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/onceline/onceline/internal/launch"
 )
 
 // archiveOf is an archive of a server that isn't one, and counts its starts.
@@ -56,7 +58,7 @@ func mapped(t *testing.T, args []string) string {
 
 func TestClassArchive(t *testing.T) {
 	dir := t.TempDir()
-	c := &serverConfig{cacheDir: dir}
+	c := &serverConfig{Config: launch.Config{CacheDir: dir}}
 	a, starts := archiveOf(t, dir, "classes")
 	var wg sync.WaitGroup
 	for range 8 { // servers of one process wait for the first
@@ -110,7 +112,7 @@ func TestClassArchive(t *testing.T) {
 // Where no archive can be had the servers start without, and don't try each time.
 func TestNoClassArchive(t *testing.T) {
 	dir := t.TempDir()
-	c := &serverConfig{cacheDir: dir}
+	c := &serverConfig{Config: launch.Config{CacheDir: dir}}
 	none, starts := archiveOf(t, dir, "")
 	for n, want := range []int32{1, 1} {
 		if args := c.classArchiveArgs(t.Context(), none); args != nil || starts.Load() != want {
@@ -161,7 +163,7 @@ func TestNoClassArchive(t *testing.T) {
 // Two processes that make an archive at once both have a whole one.
 func TestClassArchiveOfTwo(t *testing.T) {
 	dir := t.TempDir()
-	c := &serverConfig{cacheDir: dir}
+	c := &serverConfig{Config: launch.Config{CacheDir: dir}}
 	a, _ := archiveOf(t, dir, "mine")
 	b, _ := archiveOf(t, dir, "theirs")
 	mine := a.train

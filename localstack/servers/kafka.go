@@ -10,10 +10,11 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/onceline/onceline/internal/emulator"
+	"github.com/onceline/onceline/internal/launch"
 	"github.com/onceline/onceline/internal/proxy"
 	kafkaproxy "github.com/onceline/onceline/internal/proxy/kafka"
 	"github.com/onceline/onceline/localstack/internal/config"
-	"github.com/onceline/onceline/localstack/internal/emulator"
 )
 
 //go:embed embed/kafka-pom.xml
@@ -162,7 +163,7 @@ func StartKafkaServer(ctx context.Context, options ...KafkaServerOption) (*Kafka
 	if err != nil {
 		return nil, err
 	}
-	b := &kafkaServer{config: c, java: java, classPath: classPath, nodes: make([]*serverProcess, c.kafka.Brokers)}
+	b := &kafkaServer{config: c, java: java, classPath: classPath, nodes: make([]*launch.Process, c.kafka.Brokers)}
 	b.classes = b.describeArchive(version)
 	b.groups.Init(c.kafka.GroupConfigs)
 	if err := b.createMesh(); err != nil {
@@ -173,11 +174,11 @@ func StartKafkaServer(ctx context.Context, options ...KafkaServerOption) (*Kafka
 		Components: map[string]string{"kafka": c.release, "java": version},
 	}
 	p := &kafkaproxy.Proxy{Faults: &e.Faults, Trace: &e.Tracer, Groups: &b.groups, Brokers: e.Addresses}
-	if err := e.Listen(proxy.Place{}, cmp.Or(c.port, c.kafka.ProxyPort), c.kafka.Brokers, b.dial, func(l *proxy.Link) { kafkaproxy.Serve(l, p) }); err != nil {
+	if err := e.Listen(proxy.Place{}, cmp.Or(c.Port, c.kafka.ProxyPort), c.kafka.Brokers, b.dial, func(l *proxy.Link) { kafkaproxy.Serve(l, p) }); err != nil {
 		return nil, err
 	}
 	b.config.kafka.Advertise = e.Addresses()
-	if err := e.Open(ctx, cmp.Or(c.dataDir, c.kafka.DataDir)); err != nil {
+	if err := e.Open(ctx, cmp.Or(c.DataDir, c.kafka.DataDir)); err != nil {
 		return nil, err
 	}
 	return &KafkaServer{e, e, b}, nil
@@ -192,27 +193,27 @@ func (k *KafkaServer) GuardedAddress() string {
 
 // Pids returns the process IDs of the nodes, with 0 for a node that isn't
 // running.
-func (k *KafkaServer) Pids() []int { return pids(k.backend.processes()) }
+func (k *KafkaServer) Pids() []int { return launch.Pids(k.backend.processes()) }
 
 // KillNode sends SIGKILL to a node, counted from 0, and leaves it down.
 func (k *KafkaServer) KillNode(n int) error {
-	return k.core.AtNode(n, func() error { return k.backend.node(n).kill() })
+	return k.core.AtNode(n, func() error { return k.backend.node(n).Kill() })
 }
 
 // StopNode stops a node cleanly and leaves it down.
 func (k *KafkaServer) StopNode(ctx context.Context, n int) error {
-	return k.core.AtNode(n, func() error { return k.backend.node(n).stop(ctx) })
+	return k.core.AtNode(n, func() error { return k.backend.node(n).Stop(ctx) })
 }
 
 // PauseNode suspends a node's process until [KafkaServer.ResumeNode]. To the other nodes
 // this looks like a network failure.
 func (k *KafkaServer) PauseNode(n int) error {
-	return k.core.AtNode(n, func() error { return k.backend.node(n).pause() })
+	return k.core.AtNode(n, func() error { return k.backend.node(n).Pause() })
 }
 
 // ResumeNode ends [KafkaServer.PauseNode].
 func (k *KafkaServer) ResumeNode(n int) error {
-	return k.core.AtNode(n, func() error { return k.backend.node(n).unpause() })
+	return k.core.AtNode(n, func() error { return k.backend.node(n).Unpause() })
 }
 
 // Partition isolates a node from the other nodes, in both directions, until
@@ -231,7 +232,7 @@ func (k *KafkaServer) Heal(n int) error {
 // running node has joined the cluster.
 func (k *KafkaServer) StartNode(ctx context.Context, n int) error {
 	return k.core.AtNode(n, func() error {
-		if k.backend.node(n).alive() {
+		if k.backend.node(n).Alive() {
 			return nil
 		}
 		return k.backend.startNodes(ctx, k.core.Dir, n)

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/onceline/onceline/internal/launch"
 	"github.com/onceline/onceline/internal/proxy"
 	"github.com/onceline/onceline/localstack/internal/config"
 )
@@ -22,7 +23,7 @@ func (b *kafkaServer) newAdminClient() (*kgo.Client, error) {
 		seeds[n] = proxy.Loopback(b.port(n, kafkaInnerPort))
 	}
 	cl, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.DialTimeout(time.Second), kgo.RequestRetries(0),
-		kgo.RetryBackoffFn(func(int) time.Duration { return serverPollInterval }))
+		kgo.RetryBackoffFn(func(int) time.Duration { return launch.PollInterval }))
 	if err != nil {
 		return nil, fmt.Errorf("localstack: kafka: %w", err)
 	}
@@ -45,7 +46,7 @@ func countKafkaBrokers(ctx context.Context, cl *kgo.Client) int {
 
 // createInitialEntities creates the topics and group configs from the options, at the first start.
 func (b *kafkaServer) createInitialEntities(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, serverReadyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, launch.ReadyTimeout)
 	defer cancel()
 	cl, err := b.newAdminClient()
 	if err != nil {
@@ -67,7 +68,7 @@ func (b *kafkaServer) createInitialEntities(ctx context.Context) error {
 
 func createTopics(ctx context.Context, cl *kgo.Client, topics config.KafkaTopics) error {
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis = int32(serverReadyTimeout / time.Millisecond)
+	req.TimeoutMillis = int32(launch.ReadyTimeout / time.Millisecond)
 	for _, name := range topics.Names {
 		t := kmsg.NewCreateTopicsRequestTopic()
 		t.Topic, t.NumPartitions, t.ReplicationFactor = name, topics.Partitions, -1
@@ -152,7 +153,7 @@ func (k *KafkaServer) Replication(ctx context.Context, topic string, partition i
 	defer cl.Close()
 	var agreed *Replication
 	for n, p := range k.backend.processes() {
-		if !p.alive() {
+		if !p.Alive() {
 			continue
 		}
 		r, err := kafkaReplication(ctx, cl.Broker(n), topic, partition)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/onceline/onceline/internal/launch"
 	"github.com/onceline/onceline/internal/proxy"
 	"github.com/onceline/onceline/localstack/internal/config"
 )
@@ -47,14 +48,14 @@ func (b *kafkaServer) formatDataDir(ctx context.Context, home string, java []str
 		return b.writeFormat(data, n, bootstrap)
 	}
 	name := fmt.Sprintf("kafka node %d", n)
-	b.config.reportProgress("Apache Kafka %s: formatting node %d", b.config.release, n)
-	p, err := serverCommand{name: name + ": format", path: b.java, log: log, dir: home, args: append(slices.Clone(java), append([]string{
-		"-cp", b.classPath, "kafka.tools.StorageTool", "format", "-t", kafkaClusterID, "-c", file}, b.featureArgs()...)...)}.run()
+	b.config.ReportProgress("Apache Kafka %s: formatting node %d", b.config.release, n)
+	p, err := launch.Command{Name: name + ": format", Path: b.java, Log: log, Dir: home, Args: append(slices.Clone(java), append([]string{
+		"-cp", b.classPath, "kafka.tools.StorageTool", "format", "-t", kafkaClusterID, "-c", file}, b.featureArgs()...)...)}.Run()
 	if err != nil {
 		return err
 	}
-	if err := p.wait(ctx); err != nil {
-		return fmt.Errorf("localstack: %s: format: %w%s", name, err, p.logTail())
+	if err := p.Wait(ctx); err != nil {
+		return fmt.Errorf("localstack: %s: format: %w%s", name, err, p.LogTail())
 	}
 	b.cacheBootstrap(data, prepared)
 	return nil
@@ -84,7 +85,7 @@ func (b *kafkaServer) isAtLeast(major, minor int) bool {
 // bootstrapCachePath returns the path of the cached bootstrap file for this release, features and
 // configs, or "" if there is no cache directory.
 func (b *kafkaServer) bootstrapCachePath() string {
-	dir, err := b.config.cacheSubdir("kafka")
+	dir, err := b.config.CacheSubdir("kafka")
 	if err != nil {
 		return ""
 	}
@@ -113,7 +114,7 @@ func (b *kafkaServer) cacheBootstrap(data, prepared string) {
 		return
 	}
 	if bootstrap, err := os.ReadFile(filepath.Join(data, kafkaBootstrap)); err == nil && len(bootstrap) > 0 {
-		_ = writeFileAtomically(prepared, bootstrap) // on failure, the next node runs the tool again
+		_ = launch.WriteFileAtomically(prepared, bootstrap) // on failure, the next node runs the tool again
 	}
 }
 
@@ -128,7 +129,7 @@ func (b *kafkaServer) writeFormat(data string, n int, bootstrap []byte) error {
 		err = os.WriteFile(filepath.Join(data, kafkaBootstrap), bootstrap, 0o600)
 	}
 	if err == nil { // write this file last, because it marks the directory as complete
-		err = writeFileAtomically(filepath.Join(data, kafkaMeta), kafkaMetaText(n, base64.RawURLEncoding.EncodeToString(id)))
+		err = launch.WriteFileAtomically(filepath.Join(data, kafkaMeta), kafkaMetaText(n, base64.RawURLEncoding.EncodeToString(id)))
 	}
 	if err != nil {
 		return fmt.Errorf("localstack: kafka node %d: format: %w", n, err)
@@ -165,16 +166,16 @@ func (b *kafkaServer) describeArchive(java string) *classArchive {
 // train starts a node and runs a typical client workload, so that the JVM loads the
 // classes to archive.
 func (b *kafkaServer) train(ctx context.Context, dir string, jvm []string) error {
-	t := &kafkaServer{config: kafkaServerConfig{serverConfig: serverConfig{cacheDir: b.config.cacheDir}, release: b.config.release, transaction: b.config.transaction,
+	t := &kafkaServer{config: kafkaServerConfig{serverConfig: serverConfig{Config: launch.Config{CacheDir: b.config.CacheDir}}, release: b.config.release, transaction: b.config.transaction,
 		kafka: config.Kafka{Brokers: 1, Configs: kafkaServerDefaults(1), Topics: []config.KafkaTopics{{Partitions: 1, Names: []string{"t"}}}, Advertise: []string{proxy.Loopback(1)}},
-		jvm:   slices.Concat(b.config.jvm, jvm)}, java: b.java, classPath: b.classPath, nodes: make([]*serverProcess, 1)}
+		jvm:   slices.Concat(b.config.jvm, jvm)}, java: b.java, classPath: b.classPath, nodes: make([]*launch.Process, 1)}
 	if err := t.Start(ctx, dir); err != nil {
 		return err
 	}
 	if err := t.runTrainingWorkload(ctx); err != nil {
 		return errors.Join(err, t.killRunning())
 	}
-	return t.node(0).terminateAndWait(ctx)
+	return t.node(0).TerminateAndWait(ctx)
 }
 
 // runTrainingWorkload produces a record in a transaction, consumes it in a

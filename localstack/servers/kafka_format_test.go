@@ -9,11 +9,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/onceline/onceline/internal/launch"
 	"github.com/onceline/onceline/localstack/internal/config"
 )
 
 func preparedKafka(dir string, transaction int, configs map[string]string) *kafkaServer {
-	return &kafkaServer{classPath: "a.jar", config: kafkaServerConfig{serverConfig: serverConfig{cacheDir: dir},
+	return &kafkaServer{classPath: "a.jar", config: kafkaServerConfig{serverConfig: serverConfig{Config: launch.Config{CacheDir: dir}},
 		kafka: config.Kafka{Configs: configs}, release: "4.2.0", transaction: transaction}}
 }
 

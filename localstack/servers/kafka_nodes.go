@@ -12,9 +12,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/onceline/onceline/internal/emulator"
+	"github.com/onceline/onceline/internal/launch"
 	"github.com/onceline/onceline/internal/proxy"
 	kafkaproxy "github.com/onceline/onceline/internal/proxy/kafka"
-	"github.com/onceline/onceline/localstack/internal/emulator"
 )
 
 // kafkaServer runs the nodes of a real Kafka cluster. It implements
@@ -29,17 +30,17 @@ type kafkaServer struct {
 	mesh *proxy.Mesh // the proxies between the nodes; nil without Partitionable
 
 	mu    sync.Mutex
-	nodes []*serverProcess
+	nodes []*launch.Process
 	ports []int // for each node: client, SASL, inter-broker and controller port
 }
 
-func (b *kafkaServer) node(n int) *serverProcess {
+func (b *kafkaServer) node(n int) *launch.Process {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.nodes[n]
 }
 
-func (b *kafkaServer) processes() []*serverProcess {
+func (b *kafkaServer) processes() []*launch.Process {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.Clone(b.nodes)
@@ -73,7 +74,7 @@ func (b *kafkaServer) createMesh() (err error) {
 	for port := range of {
 		of[port] = port / kafkaPeerPorts
 	}
-	b.mesh, err = proxy.NewMesh(len(b.nodes), func() []int { return pids(b.processes()) }, of, func(port int) (net.Conn, error) {
+	b.mesh, err = proxy.NewMesh(len(b.nodes), func() []int { return launch.Pids(b.processes()) }, of, func(port int) (net.Conn, error) {
 		return net.Dial("tcp", proxy.Loopback(b.port(port/kafkaPeerPorts, kafkaInnerPort+port%kafkaPeerPorts)))
 	})
 	return err
@@ -106,7 +107,7 @@ func (b *kafkaServer) Direct() string {
 }
 
 func (b *kafkaServer) Start(ctx context.Context, dir string) error {
-	ports, err := keepPorts(b.ports, len(b.nodes)*kafkaPorts)
+	ports, err := launch.KeepPorts(b.ports, len(b.nodes)*kafkaPorts)
 	if err != nil {
 		return err
 	}
@@ -126,7 +127,7 @@ func (b *kafkaServer) Start(ctx context.Context, dir string) error {
 		}
 		b.entitiesCreated = true
 	}
-	b.config.reportProgress("Apache Kafka %s: ready", b.config.release)
+	b.config.ReportProgress("Apache Kafka %s: ready", b.config.release)
 	return nil
 }
 
@@ -139,7 +140,7 @@ func (b *kafkaServer) startNodes(ctx context.Context, dir string, nodes ...int) 
 	}
 	running := 0
 	for n := range b.nodes {
-		if b.node(n).alive() {
+		if b.node(n).Alive() {
 			running++
 		}
 	}
@@ -148,18 +149,18 @@ func (b *kafkaServer) startNodes(ctx context.Context, dir string, nodes ...int) 
 		return err
 	}
 	defer admin.Close()
-	exited := func(n int) bool { return !b.node(n).alive() }
+	exited := func(n int) bool { return !b.node(n).Alive() }
 	for _, n := range nodes {
-		if err := b.node(n).awaitReady(ctx, func(ctx context.Context) bool {
+		if err := b.node(n).AwaitReady(ctx, func(ctx context.Context) bool {
 			// Stop waiting if any node has exited, because the cluster can then
 			// never become complete.
-			return slices.ContainsFunc(nodes, exited) || acceptsConnections(ctx, b.port(n, kafkaClientPort)) && acceptsConnections(ctx, b.port(n, kafkaInnerPort)) && countKafkaBrokers(ctx, admin) >= running
+			return slices.ContainsFunc(nodes, exited) || launch.AcceptsConnections(ctx, b.port(n, kafkaClientPort)) && launch.AcceptsConnections(ctx, b.port(n, kafkaInnerPort)) && countKafkaBrokers(ctx, admin) >= running
 		}); err != nil {
 			return err
 		}
 	}
 	if i := slices.IndexFunc(nodes, exited); i >= 0 {
-		return b.node(nodes[i]).startError()
+		return b.node(nodes[i]).StartError()
 	}
 	return nil
 }
@@ -184,8 +185,8 @@ func (b *kafkaServer) startNode(ctx context.Context, dir string, n int) error {
 		return err
 	}
 	java = append(append(java, sharing...), "-cp", b.classPath)
-	b.config.reportProgress("Apache Kafka %s: starting node %d", b.config.release, n)
-	p, err := serverCommand{name: name, path: b.java, log: log, dir: home, args: append(java, "kafka.Kafka", file)}.run()
+	b.config.ReportProgress("Apache Kafka %s: starting node %d", b.config.release, n)
+	p, err := launch.Command{Name: name, Path: b.java, Log: log, Dir: home, Args: append(java, "kafka.Kafka", file)}.Run()
 	if err != nil {
 		return err
 	}
@@ -240,7 +241,7 @@ func (b *kafkaServer) Stop(ctx context.Context) error {
 	var stopping sync.WaitGroup
 	for n := range b.nodes {
 		stopping.Go(func() {
-			errs[n] = b.node(n).stop(ctx)
+			errs[n] = b.node(n).Stop(ctx)
 			gone <- struct{}{}
 		})
 	}
@@ -259,15 +260,15 @@ func (b *kafkaServer) Discard(context.Context) error { return b.killRunning() }
 
 // Kill sends SIGKILL to all running nodes.
 func (b *kafkaServer) Kill(context.Context) error {
-	return killAll("kafka", b.processes())
+	return launch.KillAll("kafka", b.processes())
 }
 
 // killRunning kills the running nodes.
 func (b *kafkaServer) killRunning() error {
 	var errs []error
 	for n := range b.nodes {
-		if p := b.node(n); p.alive() {
-			errs = append(errs, p.kill())
+		if p := b.node(n); p.Alive() {
+			errs = append(errs, p.Kill())
 		}
 	}
 	return errors.Join(errs...)

@@ -17,10 +17,11 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/onceline/onceline/internal/emulator"
+	"github.com/onceline/onceline/internal/launch"
 	"github.com/onceline/onceline/internal/proxy"
 	natsproxy "github.com/onceline/onceline/internal/proxy/nats"
 	"github.com/onceline/onceline/localstack/internal/config"
-	"github.com/onceline/onceline/localstack/internal/emulator"
 	"github.com/onceline/onceline/localstack/internal/subprocess"
 )
 
@@ -143,12 +144,12 @@ func (c *NATSCluster) StopNode(ctx context.Context, n int) error {
 // PauseNode suspends a node's process until [NATSCluster.ResumeNode]. To the other nodes
 // this looks like a network failure.
 func (c *NATSCluster) PauseNode(n int) error {
-	return c.atNode(n, func(b *natsChild) error { return b.Signal(pauseProcess) })
+	return c.atNode(n, func(b *natsChild) error { return b.Signal(launch.PauseProcess) })
 }
 
 // ResumeNode ends [NATSCluster.PauseNode].
 func (c *NATSCluster) ResumeNode(n int) error {
-	return c.atNode(n, func(b *natsChild) error { return b.Signal(unpauseProcess) })
+	return c.atNode(n, func(b *natsChild) error { return b.Signal(launch.UnpauseProcess) })
 }
 
 // StartNode restarts a stopped node with its existing data, and returns when JetStream
@@ -187,7 +188,7 @@ type natsCluster struct {
 }
 
 func (b *natsCluster) Start(ctx context.Context, dir string) error {
-	ports, err := keepPorts(b.ports, 2*len(b.nodes))
+	ports, err := launch.KeepPorts(b.ports, 2*len(b.nodes))
 	if err != nil {
 		return err
 	}
@@ -227,9 +228,9 @@ func (b *natsCluster) Start(ctx context.Context, dir string) error {
 // awaitJetStream polls a node until JetStream responds, which requires a
 // cluster leader.
 func (b *natsCluster) awaitJetStream(ctx context.Context, child *natsChild) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, serverReadyTimeout, fmt.Errorf("JetStream has no leader within %v", serverReadyTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, launch.ReadyTimeout, fmt.Errorf("JetStream has no leader within %v", launch.ReadyTimeout))
 	defer cancel()
-	tick := time.NewTicker(serverPollInterval)
+	tick := time.NewTicker(launch.PollInterval)
 	defer tick.Stop()
 	for {
 		if b.jetStreamResponds(ctx, child.node.Client) {

@@ -14,13 +14,9 @@
 package servers
 
 import (
-	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
-
+	"github.com/onceline/onceline/internal/emulator"
+	"github.com/onceline/onceline/internal/launch"
 	"github.com/onceline/onceline/internal/proxy"
-	"github.com/onceline/onceline/localstack/internal/emulator"
 )
 
 // Replication describes the replicas of a Kafka partition, a RabbitMQ queue or stream, or
@@ -38,15 +34,11 @@ func Partitionable() ServerOption { return func(c *serverConfig) { c.partitionab
 // ErrNotInstalled is returned by the functions that run a real server, such as
 // [StartKafkaServer], if this machine lacks a program that the server needs. The error's
 // text names what to install.
-var ErrNotInstalled = errors.New("localstack: not installed")
+var ErrNotInstalled = launch.ErrNotInstalled
 
 // serverConfig holds the options that all real servers share.
 type serverConfig struct {
-	report   func(string)
-	port     int
-	dataDir  string
-	cacheDir string
-
+	launch.Config
 	partitionable bool
 }
 
@@ -58,44 +50,20 @@ type ServerOption func(*serverConfig)
 // server's files, starting, and ready. f runs in the goroutine that called Start, Restart
 // or Kill, and must not block. By default progress is not reported.
 func Progress(f func(step string)) ServerOption {
-	return func(c *serverConfig) { c.report = f }
+	return func(c *serverConfig) { c.Report = f }
 }
 
 // ServerPort sets the port on 127.0.0.1 that clients connect to. Further nodes of a
 // cluster get the following ports. By default free ports are chosen.
-func ServerPort(port int) ServerOption { return func(c *serverConfig) { c.port = port } }
+func ServerPort(port int) ServerOption { return func(c *serverConfig) { c.Port = port } }
 
 // ServerDataDir stores the server's data in dir, which Close doesn't remove. The default
 // is a temporary directory that Close removes.
-func ServerDataDir(dir string) ServerOption { return func(c *serverConfig) { c.dataDir = dir } }
+func ServerDataDir(dir string) ServerOption { return func(c *serverConfig) { c.DataDir = dir } }
 
 // CacheDir sets the directory for downloads and generated files. The default is the folder
 // "onceline" in the user's cache directory. Several processes may share it.
-func CacheDir(dir string) ServerOption { return func(c *serverConfig) { c.cacheDir = dir } }
-
-func (c *serverConfig) reportProgress(format string, a ...any) {
-	if c.report != nil {
-		c.report(fmt.Sprintf(format, a...))
-	}
-}
-
-// cacheSubdir returns the named subdirectory of the cache directory, and
-// creates it if necessary.
-func (c *serverConfig) cacheSubdir(name string) (string, error) {
-	dir := c.cacheDir
-	if dir == "" {
-		user, err := os.UserCacheDir()
-		if err != nil {
-			return "", fmt.Errorf("localstack: no cache directory, use CacheDir: %w", err)
-		}
-		dir = filepath.Join(user, "onceline")
-	}
-	dir = filepath.Join(dir, name)
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return "", fmt.Errorf("localstack: cache: %w", err)
-	}
-	return dir, nil
-}
+func CacheDir(dir string) ServerOption { return func(c *serverConfig) { c.CacheDir = dir } }
 
 func newServerConfig(options []ServerOption) serverConfig {
 	var c serverConfig

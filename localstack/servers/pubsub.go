@@ -9,8 +9,9 @@ import (
 	"regexp"
 	"slices"
 
+	"github.com/onceline/onceline/internal/emulator"
+	"github.com/onceline/onceline/internal/launch"
 	pubsubproxy "github.com/onceline/onceline/internal/proxy/pubsub"
-	"github.com/onceline/onceline/localstack/internal/emulator"
 )
 
 // StartPubSubEmulator runs the Google Cloud CLI's Pub/Sub emulator in a child process,
@@ -36,18 +37,19 @@ func StartPubSubEmulator(ctx context.Context, options ...ServerOption) (*Server,
 		release = m[1]
 	}
 	e := &emulator.Core{Broker: emulator.PubSubName, Components: map[string]string{"pubsub-emulator": release, "java": version}, CheckAPI: pubsubproxy.CheckAPI}
-	b := &singleServer{
-		name: "Pub/Sub emulator " + release, config: c,
-		command: func(dir string, port int) (serverCommand, error) {
-			return serverCommand{name: "pubsub emulator", path: java, dir: dir, log: filepath.Join(dir, "server.log"), args: []string{
+	b := &launch.Server{
+		Name: "Pub/Sub emulator " + release, Config: c.Config,
+		Command: func(dir string, port int) (launch.Command, error) {
+			return launch.Command{Name: "pubsub emulator", Path: java, Dir: dir, Log: filepath.Join(dir, "server.log"), Args: []string{
 				"-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-jar", jar, "--host=127.0.0.1", fmt.Sprint("--port=", port)}}, nil
 		},
-		ready: acceptsConnections,
-		front: func(address string) (serverFront, error) {
+		Ready: launch.AcceptsConnections,
+		Front: func(address string) (launch.Front, error) {
 			return pubsubproxy.New(address, &e.Faults, &e.Tracer, e.DisconnectClient)
 		},
 	}
-	b.classes = &classArchive{name: "pubsub-" + release, who: b.name, java: java, version: version, classPath: jar, train: b.train}
+	classes := &classArchive{name: "pubsub-" + release, who: b.Name, java: java, version: version, classPath: jar, train: b.Train}
+	b.JVMArgs = func(ctx context.Context) []string { return c.classArchiveArgs(ctx, classes) }
 	return openSingle(ctx, e, b)
 }
 

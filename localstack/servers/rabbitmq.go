@@ -13,9 +13,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/onceline/onceline/internal/emulator"
+	"github.com/onceline/onceline/internal/launch"
 	"github.com/onceline/onceline/internal/proxy"
 	rabbitmqproxy "github.com/onceline/onceline/internal/proxy/rabbitmq"
-	"github.com/onceline/onceline/localstack/internal/emulator"
 )
 
 // rabbitServerConfig holds the options of [StartRabbitMQServer].
@@ -106,7 +107,7 @@ func StartRabbitMQServer(ctx context.Context, options ...RabbitMQServerOption) (
 	if c.nodes < 1 {
 		return nil, fmt.Errorf("localstack: rabbitmq: %d nodes, must be at least 1", c.nodes)
 	}
-	b := &rabbitServer{config: c, nodes: make([]*serverProcess, c.nodes)}
+	b := &rabbitServer{config: c, nodes: make([]*launch.Process, c.nodes)}
 	var err error
 	if b.programs, err = c.findPrograms(ctx); err != nil {
 		return nil, err
@@ -114,7 +115,7 @@ func StartRabbitMQServer(ctx context.Context, options ...RabbitMQServerOption) (
 	e := &emulator.Core{Broker: emulator.RabbitMQName, IsReal: true, Backend: b, CheckAPI: rabbitmqproxy.CheckAPI}
 	front := &rabbitmqproxy.Proxy{Faults: &e.Faults, Trace: &e.Tracer}
 	dial := func(n int, _ net.Addr) (net.Conn, error) { return b.dial(n), nil }
-	if err := e.Listen(proxy.Place{}, c.port, c.nodes, dial, func(l *proxy.Link) { rabbitmqproxy.Serve(l, front) }); err != nil {
+	if err := e.Listen(proxy.Place{}, c.Port, c.nodes, dial, func(l *proxy.Link) { rabbitmqproxy.Serve(l, front) }); err != nil {
 		return nil, err
 	}
 	e.Each(func(p *proxy.Proxy) { b.fronts = append(b.fronts, p.Port()) })
@@ -123,7 +124,7 @@ func StartRabbitMQServer(ctx context.Context, options ...RabbitMQServerOption) (
 	if err != nil {
 		return nil, errors.Join(err, e.Close(context.Background()))
 	}
-	if err := e.Open(ctx, c.dataDir); err != nil {
+	if err := e.Open(ctx, c.DataDir); err != nil {
 		return nil, err
 	}
 	e.Components = map[string]string{"rabbitmq": b.version}
@@ -166,24 +167,24 @@ func (c *rabbitServerConfig) findPrograms(ctx context.Context) (p rabbitPrograms
 
 // Pids returns the process IDs of the nodes, with 0 for a node that isn't
 // running.
-func (r *RabbitMQServer) Pids() []int { return pids(r.backend.processes()) }
+func (r *RabbitMQServer) Pids() []int { return launch.Pids(r.backend.processes()) }
 
 // KillNode sends SIGKILL to a node, counted from 0, and leaves it down.
 func (r *RabbitMQServer) KillNode(n int) error {
-	return r.atNode(n, func(p *serverProcess) error { return p.kill() })
+	return r.atNode(n, func(p *launch.Process) error { return p.Kill() })
 }
 
 // StopNode stops a node cleanly and leaves it down.
 func (r *RabbitMQServer) StopNode(ctx context.Context, n int) error {
-	return r.atNode(n, func(p *serverProcess) error { return p.stop(ctx) })
+	return r.atNode(n, func(p *launch.Process) error { return p.Stop(ctx) })
 }
 
 // PauseNode suspends a node's process until [RabbitMQServer.ResumeNode]. To the other
 // nodes this looks like a network failure.
-func (r *RabbitMQServer) PauseNode(n int) error { return r.atNode(n, (*serverProcess).pause) }
+func (r *RabbitMQServer) PauseNode(n int) error { return r.atNode(n, (*launch.Process).Pause) }
 
 // ResumeNode ends [RabbitMQServer.PauseNode].
-func (r *RabbitMQServer) ResumeNode(n int) error { return r.atNode(n, (*serverProcess).unpause) }
+func (r *RabbitMQServer) ResumeNode(n int) error { return r.atNode(n, (*launch.Process).Unpause) }
 
 // Partition isolates a node from the other nodes, in both directions, until
 // [RabbitMQServer.Heal]. Their traffic is held back silently, so they notice only after
@@ -191,26 +192,26 @@ func (r *RabbitMQServer) ResumeNode(n int) error { return r.atNode(n, (*serverPr
 // separate connections, which RabbitMQ closes once it notices the partition. The cluster
 // must be [Partitionable].
 func (r *RabbitMQServer) Partition(n int) error {
-	return r.atNode(n, func(*serverProcess) error { return r.backend.mesh.Isolate(n) })
+	return r.atNode(n, func(*launch.Process) error { return r.backend.mesh.Isolate(n) })
 }
 
 // Heal ends [RabbitMQServer.Partition].
 func (r *RabbitMQServer) Heal(n int) error {
-	return r.atNode(n, func(*serverProcess) error { r.backend.mesh.Rejoin(n); return nil })
+	return r.atNode(n, func(*launch.Process) error { r.backend.mesh.Rejoin(n); return nil })
 }
 
 // StartNode restarts a stopped node with its existing data, and returns when it accepts
 // clients.
 func (r *RabbitMQServer) StartNode(ctx context.Context, n int) error {
-	return r.atNode(n, func(p *serverProcess) error {
-		if p.alive() {
+	return r.atNode(n, func(p *launch.Process) error {
+		if p.Alive() {
 			return nil
 		}
 		return r.backend.startNodes(ctx, n)
 	})
 }
 
-func (r *RabbitMQServer) atNode(n int, do func(*serverProcess) error) error {
+func (r *RabbitMQServer) atNode(n int, do func(*launch.Process) error) error {
 	return r.core.AtNode(n, func() error { return do(r.backend.processes()[n]) })
 }
 
@@ -281,7 +282,7 @@ func (b *rabbitServer) eval(ctx context.Context, expression string) (string, err
 	args := []string{"-noinput", "-hidden", "-boot", "no_dot_erlang", "-sname", rabbitNodePrefix + "asks" + rabbitNodeHost,
 		"-kernel", "inet_dist_use_interface", "{127,0,0,1}", "-eval", rabbitEval, "-extra", expression}
 	for n, p := range b.processes() {
-		if p.alive() {
+		if p.Alive() {
 			args = append(args, rabbitNode(n))
 		}
 	}

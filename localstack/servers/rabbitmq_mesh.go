@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/onceline/onceline/internal/launch"
 	"github.com/onceline/onceline/internal/proxy"
 )
 
@@ -35,7 +36,7 @@ func (b *rabbitServer) createMesh() (err error) {
 	for n := range of {
 		of[n] = n
 	}
-	if b.mesh, err = proxy.NewMesh(len(of), func() []int { return pids(b.processes()) }, of, func(n int) (net.Conn, error) {
+	if b.mesh, err = proxy.NewMesh(len(of), func() []int { return launch.Pids(b.processes()) }, of, func(n int) (net.Conn, error) {
 		return net.Dial("tcp", proxy.Loopback(b.port(n, rabbitDistPort)))
 	}); err != nil {
 		return err

@@ -14,8 +14,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/onceline/onceline/internal/emulator"
+	"github.com/onceline/onceline/internal/launch"
 	"github.com/onceline/onceline/internal/proxy"
-	"github.com/onceline/onceline/localstack/internal/emulator"
 	"github.com/onceline/onceline/localstack/rabbitmq/amqp"
 )
 
@@ -32,8 +33,8 @@ type rabbitServer struct {
 	lookup *proxy.Proxy // the port mapper's proxy; nil without a mesh
 
 	mu     sync.Mutex
-	mapper *serverProcess
-	nodes  []*serverProcess
+	mapper *launch.Process
+	nodes  []*launch.Process
 	ports  []int // the port mapper's port, then each node's AMQP, stream and distribution ports
 }
 
@@ -54,7 +55,7 @@ func (b *rabbitServer) port(node, which int) int {
 	return b.ports[1+node*rabbitPorts+which]
 }
 
-func (b *rabbitServer) processes() []*serverProcess {
+func (b *rabbitServer) processes() []*launch.Process {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.Clone(b.nodes)
@@ -91,11 +92,11 @@ func (b *rabbitServer) mapperPort() int {
 
 func (b *rabbitServer) Start(ctx context.Context, dir string) error {
 	b.dir = dir
-	if b.mapper.alive() {
+	if b.mapper.Alive() {
 		b.mu.Lock()
 		mine := b.ports[1:] // the first port is the port mapper's
 		b.mu.Unlock()
-		others, err := keepPorts(mine, len(mine))
+		others, err := launch.KeepPorts(mine, len(mine))
 		if err != nil {
 			return err
 		}
@@ -120,21 +121,21 @@ func (b *rabbitServer) Start(ctx context.Context, dir string) error {
 	if err != nil {
 		return errors.Join(err, b.killRunning())
 	}
-	b.config.reportProgress("RabbitMQ %s: ready", b.version)
+	b.config.ReportProgress("RabbitMQ %s: ready", b.version)
 	return nil
 }
 
 // startMapper runs a private port mapper (epmd), so that the nodes neither register with
 // the machine's mapper nor leave one running.
 func (b *rabbitServer) startMapper() error {
-	ports, err := freePorts(1 + b.config.nodes*rabbitPorts)
+	ports, err := launch.FreePorts(1 + b.config.nodes*rabbitPorts)
 	if err != nil {
 		return err
 	}
-	p, err := serverCommand{
-		name: "epmd", path: b.programs.epmd, log: filepath.Join(b.dir, "epmd.log"), dir: b.dir,
-		args: []string{"-port", fmt.Sprint(ports[0]), "-address", "127.0.0.1"},
-	}.run()
+	p, err := launch.Command{
+		Name: "epmd", Path: b.programs.epmd, Log: filepath.Join(b.dir, "epmd.log"), Dir: b.dir,
+		Args: []string{"-port", fmt.Sprint(ports[0]), "-address", "127.0.0.1"},
+	}.Run()
 	if err != nil {
 		return err
 	}
@@ -146,7 +147,7 @@ func (b *rabbitServer) startMapper() error {
 
 // startNodes starts nodes and waits until they accept clients.
 func (b *rabbitServer) startNodes(ctx context.Context, nodes ...int) error {
-	if err := b.mapper.awaitReady(ctx, func(ctx context.Context) bool { return acceptsConnections(ctx, b.ports[0]) }); err != nil {
+	if err := b.mapper.AwaitReady(ctx, func(ctx context.Context) bool { return launch.AcceptsConnections(ctx, b.ports[0]) }); err != nil {
 		return err
 	}
 	for _, n := range nodes {
@@ -155,9 +156,9 @@ func (b *rabbitServer) startNodes(ctx context.Context, nodes ...int) error {
 		}
 	}
 	for _, n := range nodes {
-		if err := b.processes()[n].awaitReady(ctx, func(ctx context.Context) bool {
+		if err := b.processes()[n].AwaitReady(ctx, func(ctx context.Context) bool {
 			version := amqpVersion(ctx, b.port(n, rabbitAMQPPort))
-			if version == "" || !acceptsConnections(ctx, b.port(n, rabbitStreamPort)) {
+			if version == "" || !launch.AcceptsConnections(ctx, b.port(n, rabbitStreamPort)) {
 				return false
 			}
 			b.version = version
@@ -184,10 +185,10 @@ func (b *rabbitServer) startNode(n int) error {
 			return fmt.Errorf("localstack: rabbitmq: %w", err)
 		}
 	}
-	b.config.reportProgress("RabbitMQ: starting node %d", n)
-	p, err := serverCommand{
-		name: fmt.Sprintf("rabbitmq node %d", n), path: b.programs.server, dir: home, log: filepath.Join(home, "server.log"), yields: true,
-		env: append(slices.Concat(b.environment(), b.preloadEnv(home)),
+	b.config.ReportProgress("RabbitMQ: starting node %d", n)
+	p, err := launch.Command{
+		Name: fmt.Sprintf("rabbitmq node %d", n), Path: b.programs.server, Dir: home, Log: filepath.Join(home, "server.log"), Yields: true,
+		Env: append(slices.Concat(b.environment(), b.preloadEnv(home)),
 			"RUNNING_UNDER_SYSTEMD=true", // so that signals reach the node itself
 			"NOTIFY_SOCKET=",
 			"RABBITMQ_CONF_ENV_FILE="+filepath.Join(home, "none"),
@@ -205,7 +206,7 @@ func (b *rabbitServer) startNode(n int) error {
 			"RABBITMQ_GENERATED_CONFIG_DIR="+filepath.Join(home, "generated"),
 			"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-kernel inet_dist_use_interface {127,0,0,1}"+b.tickArgs()+" +S 2:2 +sbwt none +sbwtdcpu none +sbwtdio none",
 		),
-	}.run()
+	}.Run()
 	if err != nil {
 		return err
 	}
@@ -280,13 +281,13 @@ func (b *rabbitServer) Stop(ctx context.Context) error {
 	errs := make([]error, len(nodes))
 	var wg sync.WaitGroup
 	for n, p := range nodes {
-		wg.Go(func() { errs[n] = p.stopBy(ctx, nil, rabbitStopTimeout) })
+		wg.Go(func() { errs[n] = p.StopBy(ctx, nil, rabbitStopTimeout) })
 	}
 	wg.Wait()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.mapper.alive() {
-		errs = append(errs, b.mapper.kill()) // it has nothing to save
+	if b.mapper.Alive() {
+		errs = append(errs, b.mapper.Kill()) // it has nothing to save
 	}
 	return errors.Join(errs...)
 }
@@ -297,15 +298,15 @@ func (b *rabbitServer) Discard(context.Context) error { return b.killRunning() }
 
 // Kill sends SIGKILL to all running nodes. The port mapper drops their entries by itself.
 func (b *rabbitServer) Kill(context.Context) error {
-	return killAll("rabbitmq", b.processes())
+	return launch.KillAll("rabbitmq", b.processes())
 }
 
 // killRunning kills the running nodes and the port mapper.
 func (b *rabbitServer) killRunning() error {
 	var errs []error
 	for _, p := range append(b.processes(), b.mapper) {
-		if p.alive() {
-			errs = append(errs, p.kill())
+		if p.Alive() {
+			errs = append(errs, p.Kill())
 		}
 	}
 	return errors.Join(errs...)
@@ -359,7 +360,7 @@ var rabbitModules []byte
 // preloadEnv returns environment variables that make a node load its modules in one step,
 // which halves its start time. It returns nil if preloading can't be set up.
 func (b *rabbitServer) preloadEnv(home string) []string {
-	lists, err := b.config.cacheSubdir(filepath.Join("rabbitmq", strings.Join(b.config.plugins, "+")))
+	lists, err := b.config.CacheSubdir(filepath.Join("rabbitmq", strings.Join(b.config.plugins, "+")))
 	if err == nil {
 		lists, err = filepath.Abs(lists)
 	}

@@ -10,9 +10,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/onceline/onceline/internal/emulator"
+	"github.com/onceline/onceline/internal/launch"
 	"github.com/onceline/onceline/internal/proxy"
 	sqsproxy "github.com/onceline/onceline/internal/proxy/sqs"
-	"github.com/onceline/onceline/localstack/internal/emulator"
 )
 
 //go:embed embed/elasticmq-pom.xml
@@ -44,18 +45,19 @@ func StartElasticMQ(ctx context.Context, options ...ServerOption) (*Server, erro
 		return nil, err
 	}
 	e := &emulator.Core{Broker: emulator.SQSName, Components: map[string]string{"elasticmq": elasticMQRelease, "java": version}}
-	b := &singleServer{
-		name: "ElasticMQ " + elasticMQRelease, config: c,
-		command: func(dir string, port int) (serverCommand, error) {
+	b := &launch.Server{
+		Name: "ElasticMQ " + elasticMQRelease, Config: c.Config,
+		Command: func(dir string, port int) (launch.Command, error) {
 			file := filepath.Join(dir, "elasticmq.conf")
 			if err := os.WriteFile(file, elasticMQConfig(dir, e.Proxies[0].Addr(), port), 0o600); err != nil {
-				return serverCommand{}, fmt.Errorf("localstack: elasticmq: %w", err)
+				return launch.Command{}, fmt.Errorf("localstack: elasticmq: %w", err)
 			}
-			return serverCommand{name: "elasticmq", path: java, dir: dir, log: filepath.Join(dir, "server.log"), args: []string{
+			return launch.Command{Name: "elasticmq", Path: java, Dir: dir, Log: filepath.Join(dir, "server.log"), Args: []string{
 				"-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dconfig.file=" + file, "-cp", classPath, "org.elasticmq.server.Main"}}, nil
 		},
 	}
-	b.classes = &classArchive{name: "elasticmq-" + elasticMQRelease, who: b.name, java: java, version: version, classPath: classPath, train: b.train}
+	classes := &classArchive{name: "elasticmq-" + elasticMQRelease, who: b.Name, java: java, version: version, classPath: classPath, train: b.Train}
+	b.JVMArgs = func(ctx context.Context) []string { return c.classArchiveArgs(ctx, classes) }
 	return openSQSServer(ctx, e, b)
 }
 
@@ -83,19 +85,19 @@ func StartMoto(ctx context.Context, options ...ServerOption) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	return openSQSServer(ctx, &emulator.Core{Broker: emulator.SQSName, Components: map[string]string{"moto": motoRelease}}, &singleServer{
-		name: "moto " + motoRelease, config: c,
-		command: func(dir string, port int) (serverCommand, error) {
-			return serverCommand{name: "moto", path: python, dir: dir, log: filepath.Join(dir, "server.log"),
-				args: []string{"-m", "moto.server", "-H", "127.0.0.1", "-p", fmt.Sprint(port)}}, nil
+	return openSQSServer(ctx, &emulator.Core{Broker: emulator.SQSName, Components: map[string]string{"moto": motoRelease}}, &launch.Server{
+		Name: "moto " + motoRelease, Config: c.Config,
+		Command: func(dir string, port int) (launch.Command, error) {
+			return launch.Command{Name: "moto", Path: python, Dir: dir, Log: filepath.Join(dir, "server.log"),
+				Args: []string{"-m", "moto.server", "-H", "127.0.0.1", "-p", fmt.Sprint(port)}}, nil
 		},
 	})
 }
 
 // openSQSServer starts an SQS server behind the SQS fault proxy.
-func openSQSServer(ctx context.Context, e *emulator.Core, b *singleServer) (*Server, error) {
+func openSQSServer(ctx context.Context, e *emulator.Core, b *launch.Server) (*Server, error) {
 	client := &http.Client{Timeout: 2 * time.Second}
-	b.ready = func(ctx context.Context, port int) bool {
+	b.Ready = func(ctx context.Context, port int) bool {
 		req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+proxy.Loopback(port)+"/", strings.NewReader("{}"))
 		if err != nil {
 			return false
@@ -110,7 +112,7 @@ func openSQSServer(ctx context.Context, e *emulator.Core, b *singleServer) (*Ser
 		_ = resp.Body.Close()
 		return resp.StatusCode == http.StatusOK
 	}
-	b.front = func(address string) (serverFront, error) {
+	b.Front = func(address string) (launch.Front, error) {
 		client.CloseIdleConnections()
 		return sqsproxy.New(address, &e.Faults, &e.Tracer), nil
 	}
@@ -139,14 +141,14 @@ func StartLocalStack(ctx context.Context, options ...ServerOption) (*Server, err
 	if err != nil {
 		return nil, err
 	}
-	return openSQSServer(ctx, &emulator.Core{Broker: emulator.SQSName, Components: map[string]string{"localstack": localStackRelease}}, &singleServer{
-		name: "LocalStack " + localStackRelease, config: c,
+	return openSQSServer(ctx, &emulator.Core{Broker: emulator.SQSName, Components: map[string]string{"localstack": localStackRelease}}, &launch.Server{
+		Name: "LocalStack " + localStackRelease, Config: c.Config,
 		// A clean stop can wait forever for requests whose clients have gone, and there is no
 		// data to save.
-		halt: func(p *serverProcess) { _ = p.kill() },
-		command: func(dir string, port int) (serverCommand, error) {
-			return serverCommand{name: "localstack", path: python, dir: dir, log: filepath.Join(dir, "server.log"),
-				args: []string{"-m", "localstack.runtime.main"}, env: localStackEnv(dir, port)}, nil
+		Halt: func(p *launch.Process) { _ = p.Kill() },
+		Command: func(dir string, port int) (launch.Command, error) {
+			return launch.Command{Name: "localstack", Path: python, Dir: dir, Log: filepath.Join(dir, "server.log"),
+				Args: []string{"-m", "localstack.runtime.main"}, Env: localStackEnv(dir, port)}, nil
 		},
 	})
 }

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/onceline/onceline/localstack/servers"
+	"github.com/onceline/onceline/internal/launch"
 )
 
 // Plan lists the cells to run.
@@ -133,7 +133,7 @@ func (m *matrix) startServers(ctx context.Context) {
 			m.mu.Lock()
 			defer m.mu.Unlock()
 			switch {
-			case errors.Is(err, servers.ErrNotInstalled):
+			case errors.Is(err, launch.ErrNotInstalled):
 				m.report.Absent[name] = err.Error()
 			case err != nil:
 				m.errs = append(m.errs, fmt.Errorf("%s: %w", name, err))

@@ -9,14 +9,15 @@ import (
 	"sync"
 	"time"
 
-	"github.com/onceline/onceline/localstack/servers"
+	"github.com/onceline/onceline/internal/dbserver"
+	"github.com/onceline/onceline/internal/launch"
 )
 
 // server is a database that cells share. Each cell keeps its data under its own name.
 type server struct {
 	address string
-	db      *servers.Database // nil for SQLite
-	own     *database         // this process's connection; nil for Redis
+	db      *dbserver.Database // nil for SQLite
+	own     *database          // this process's connection; nil for Redis
 	dir     string
 
 	mu      sync.Mutex
@@ -28,8 +29,8 @@ type server struct {
 // startServer starts the named server and creates the stores' tables. name is "" for
 // SQLite.
 func startServer(ctx context.Context, name string, progress func(string)) (*server, error) {
-	start, known := map[string]func(context.Context, ...servers.ServerOption) (*servers.Database, error){
-		Postgres: servers.StartPostgres, MariaDB: servers.StartMariaDB, Redis: servers.StartRedis}[name]
+	start, known := map[string]func(context.Context, launch.Config) (*dbserver.Database, error){
+		Postgres: dbserver.StartPostgres, MariaDB: dbserver.StartMariaDB, Redis: dbserver.StartRedis}[name]
 	if !known {
 		return startSQLite(ctx)
 	}
@@ -37,7 +38,7 @@ func startServer(ctx context.Context, name string, progress func(string)) (*serv
 	if err != nil {
 		return nil, err
 	}
-	db, err := start(ctx, servers.Progress(progress), servers.ServerDataDir(dir))
+	db, err := start(ctx, launch.Config{Report: progress, DataDir: dir})
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}

@@ -14,9 +14,9 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
+	"github.com/onceline/onceline/internal/dbserver"
 	table "github.com/onceline/onceline/internal/service/failed"
 	"github.com/onceline/onceline/internal/testing/servertest"
-	"github.com/onceline/onceline/localstack/servers"
 )
 
 // TestService disturbs a replica of package onceline in the commit of each of its transactions.
@@ -25,7 +25,7 @@ func TestService(t *testing.T) {
 		t.Skip("takes several minutes: set ONCELINE_CRASHES=1 and ONCELINE_REQUIRE=postgres,mariadb")
 	}
 	for name, pool := range map[string]struct {
-		start  func(testing.TB) *servers.Database
+		start  func(testing.TB) *dbserver.Database
 		suffix string
 	}{
 		"postgres":     {servertest.Postgres, ""},

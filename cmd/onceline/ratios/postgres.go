@@ -14,7 +14,8 @@ import (
 
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/postgres"
-	"github.com/onceline/onceline/localstack/servers"
+	"github.com/onceline/onceline/internal/dbserver"
+	"github.com/onceline/onceline/internal/launch"
 )
 
 // roundTrip is the latency that is added to simulate a remote database.
@@ -71,7 +72,7 @@ func latencyGroup(o *Options) group {
 // postgresServer is a PostgreSQL server that this package started, with a connection
 // pool.
 type postgresServer struct {
-	server *servers.Database
+	server *dbserver.Database
 	pool   *pgxpool.Pool
 }
 
@@ -80,7 +81,7 @@ type postgresServer struct {
 // later is positive, it uses TCP and adds that latency to each round trip.
 func startPostgres(ctx context.Context, later time.Duration) (p *postgresServer, err error) {
 	p = new(postgresServer)
-	if p.server, err = servers.StartPostgres(ctx); err != nil {
+	if p.server, err = dbserver.StartPostgres(ctx, launch.Config{}); err != nil {
 		return nil, err
 	}
 	defer func() {

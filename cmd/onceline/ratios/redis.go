@@ -11,7 +11,8 @@ import (
 	"github.com/onceline/onceline/cmd/onceline/internal/harnessdb"
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/redis"
-	"github.com/onceline/onceline/localstack/servers"
+	"github.com/onceline/onceline/internal/dbserver"
+	"github.com/onceline/onceline/internal/launch"
 )
 
 func redisGroup(o *Options) group {
@@ -32,7 +33,7 @@ func redisGroup(o *Options) group {
 
 // redisBench is a Redis server with a lease store.
 type redisBench struct {
-	server *servers.Database
+	server *dbserver.Database
 	client rueidis.Client
 	l      *dedup.Lease
 	next   int
@@ -40,7 +41,7 @@ type redisBench struct {
 
 func newRedisBench(ctx context.Context) (x *redisBench, err error) {
 	x = new(redisBench)
-	if x.server, err = servers.StartRedis(ctx); err != nil {
+	if x.server, err = dbserver.StartRedis(ctx, launch.Config{}); err != nil {
 		return nil, err
 	}
 	defer func() {

@@ -20,7 +20,8 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/sqlite"
-	"github.com/onceline/onceline/localstack/servers"
+	"github.com/onceline/onceline/internal/dbserver"
+	"github.com/onceline/onceline/internal/launch"
 )
 
 // required reports whether the test run must not be without a database.
@@ -43,7 +44,7 @@ func TestVersioned(t *testing.T) {
 		if !required("postgres") {
 			t.Skip("needs a PostgreSQL server: set ONCELINE_REQUIRE=postgres")
 		}
-		db, err := servers.StartPostgres(t.Context())
+		db, err := dbserver.StartPostgres(t.Context(), launch.Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -54,7 +55,7 @@ func TestVersioned(t *testing.T) {
 		if !required("mariadb") {
 			t.Skip("needs a MariaDB server: set ONCELINE_REQUIRE=mariadb")
 		}
-		db, err := servers.StartMariaDB(t.Context())
+		db, err := dbserver.StartMariaDB(t.Context(), launch.Config{})
 		if err != nil {
 			t.Fatal(err)
 		}

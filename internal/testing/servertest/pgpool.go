@@ -13,8 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onceline/onceline/internal/dbserver"
+	"github.com/onceline/onceline/internal/launch"
 	"github.com/onceline/onceline/internal/testing/testnet"
-	"github.com/onceline/onceline/localstack/servers"
 )
 
 // pgpoolConfig keeps the default rules for routing. Its weights send every eligible read to the
@@ -46,15 +47,15 @@ unix_socket_directories = '{dir}'
 // Pgpool starts a PostgreSQL, a standby and a Pgpool-II in front of both. The standby applies no
 // change, so a read of a table fails if the proxy sends it there. settings are further lines of
 // pgpool.conf.
-func Pgpool(t testing.TB, settings ...string) (proxyURL string, primary *servers.Database) {
+func Pgpool(t testing.TB, settings ...string) (proxyURL string, primary *dbserver.Database) {
 	t.Helper()
 	const name, what = "pgpool", "Pgpool-II and PostgreSQL"
 	var program string
-	primary = Start(t, name, what, func(ctx context.Context) (_ *servers.Database, err error) {
+	primary = Start(t, name, what, func(ctx context.Context) (_ *dbserver.Database, err error) {
 		if program, err = findPgpool(); err != nil {
 			return nil, err
 		}
-		return servers.StartPostgres(ctx)
+		return dbserver.StartPostgres(ctx, launch.Config{})
 	})
 
 	// The path of t.TempDir is too long for a socket, and closed to the user that servers run as.
@@ -63,7 +64,7 @@ func Pgpool(t testing.TB, settings ...string) (proxyURL string, primary *servers
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	standby := Start(t, name, what, func(ctx context.Context) (*servers.Database, error) { return startPausedStandby(ctx, primary, dir) })
+	standby := Start(t, name, what, func(ctx context.Context) (*dbserver.Database, error) { return startPausedStandby(ctx, primary, dir) })
 
 	port := fmt.Sprint(testnet.Port(t))
 	proxyURL = "postgres://onceline@127.0.0.1:" + port + "/postgres?sslmode=disable"
@@ -79,11 +80,11 @@ func findPgpool() (string, error) {
 			return path, nil
 		}
 	}
-	return "", fmt.Errorf("%w: there is no pgpool: install Pgpool-II, on Debian the package pgpool2", servers.ErrNotInstalled)
+	return "", fmt.Errorf("%w: there is no pgpool: install Pgpool-II, on Debian the package pgpool2", launch.ErrNotInstalled)
 }
 
-func portOf(d *servers.Database) string {
-	u, _ := url.Parse(d.URL()) // package servers has built it
+func portOf(d *dbserver.Database) string {
+	u, _ := url.Parse(d.URL()) // package dbserver has built it
 	return u.Port()
 }
 
@@ -96,7 +97,7 @@ func psql(ctx context.Context, url, statement string) (string, error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
-func startPausedStandby(ctx context.Context, primary *servers.Database, dir string) (*servers.Database, error) {
+func startPausedStandby(ctx context.Context, primary *dbserver.Database, dir string) (*dbserver.Database, error) {
 	// The primary makes the copy, so that it belongs to the user that servers run as.
 	if err := os.Chmod(dir, 0o777); err != nil {
 		return nil, err
@@ -110,7 +111,7 @@ func startPausedStandby(ctx context.Context, primary *servers.Database, dir stri
 		return nil, err
 	}
 
-	standby, err := servers.StartPostgres(ctx, servers.ServerDataDir(dir))
+	standby, err := dbserver.StartPostgres(ctx, launch.Config{DataDir: dir})
 	if err != nil {
 		return nil, err
 	}

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/onceline/onceline/localstack"
-	"github.com/onceline/onceline/localstack/servers"
+	"github.com/onceline/onceline/internal/dbserver"
+	"github.com/onceline/onceline/internal/launch"
 )
 
 // Server is a server that a test starts, and closes when it ends.
@@ -21,20 +21,24 @@ type Server interface {
 }
 
 // Postgres starts a PostgreSQL.
-func Postgres(t testing.TB) *servers.Database {
+func Postgres(t testing.TB) *dbserver.Database {
 	t.Helper()
-	return Start(t, "postgres", "a PostgreSQL server", func(ctx context.Context) (*servers.Database, error) { return servers.StartPostgres(ctx) })
+	return Start(t, "postgres", "a PostgreSQL server", func(ctx context.Context) (*dbserver.Database, error) {
+		return dbserver.StartPostgres(ctx, launch.Config{})
+	})
 }
 
 // MariaDB starts a MariaDB.
-func MariaDB(t testing.TB) *servers.Database {
+func MariaDB(t testing.TB) *dbserver.Database {
 	t.Helper()
-	return Start(t, "mariadb", "a MariaDB server", func(ctx context.Context) (*servers.Database, error) { return servers.StartMariaDB(ctx) })
+	return Start(t, "mariadb", "a MariaDB server", func(ctx context.Context) (*dbserver.Database, error) {
+		return dbserver.StartMariaDB(ctx, launch.Config{})
+	})
 }
 
 // MySQL starts a server of MySQL's protocol: MariaDB, or MySQL itself if ONCELINE_REQUIRE names
 // mysql.
-func MySQL(t testing.TB) *servers.Database {
+func MySQL(t testing.TB) *dbserver.Database {
 	t.Helper()
 	if !Required("mysql") {
 		return MariaDB(t)
@@ -42,14 +46,20 @@ func MySQL(t testing.TB) *servers.Database {
 	if Required("mariadb") {
 		t.Fatal("ONCELINE_REQUIRE names both mysql and mariadb; run the tests once for each")
 	}
-	return Start(t, "mysql", "a MySQL server", func(ctx context.Context) (*servers.Database, error) { return servers.StartMySQL(ctx) })
+	return Start(t, "mysql", "a MySQL server", func(ctx context.Context) (*dbserver.Database, error) {
+		return dbserver.StartMySQL(ctx, launch.Config{})
+	})
 }
 
 // PgBouncer starts a PostgreSQL, and a PgBouncer in transaction mode in front of it.
-func PgBouncer(t testing.TB) (pooler, postgres *servers.Database) {
+func PgBouncer(t testing.TB) (pooler, postgres *dbserver.Database) {
 	t.Helper()
-	postgres = Start(t, "pgbouncer", "PgBouncer and PostgreSQL", func(ctx context.Context) (*servers.Database, error) { return servers.StartPostgres(ctx) })
-	return Start(t, "pgbouncer", "PgBouncer", func(ctx context.Context) (*servers.Database, error) { return servers.StartPgBouncer(ctx, postgres) }), postgres
+	postgres = Start(t, "pgbouncer", "PgBouncer and PostgreSQL", func(ctx context.Context) (*dbserver.Database, error) {
+		return dbserver.StartPostgres(ctx, launch.Config{})
+	})
+	return Start(t, "pgbouncer", "PgBouncer", func(ctx context.Context) (*dbserver.Database, error) {
+		return dbserver.StartPgBouncer(ctx, postgres, launch.Config{})
+	}), postgres
 }
 
 // Required reports whether ONCELINE_REQUIRE names a server.
@@ -58,16 +68,18 @@ func Required(name string) bool {
 }
 
 // Redis starts a Redis or Valkey.
-func Redis(t testing.TB) *servers.Database {
+func Redis(t testing.TB) *dbserver.Database {
 	t.Helper()
-	return Start(t, "redis", "a Redis or Valkey server", func(ctx context.Context) (*servers.Database, error) { return servers.StartRedis(ctx) })
+	return Start(t, "redis", "a Redis or Valkey server", func(ctx context.Context) (*dbserver.Database, error) {
+		return dbserver.StartRedis(ctx, launch.Config{})
+	})
 }
 
 // RedisCluster starts three nodes of Redis or Valkey that share the keys.
-func RedisCluster(t testing.TB) *servers.RedisCluster {
+func RedisCluster(t testing.TB) *dbserver.RedisCluster {
 	t.Helper()
-	return Start(t, "redis", "Redis 7 or Valkey", func(ctx context.Context) (*servers.RedisCluster, error) {
-		return servers.StartRedisCluster(ctx, 3)
+	return Start(t, "redis", "Redis 7 or Valkey", func(ctx context.Context) (*dbserver.RedisCluster, error) {
+		return dbserver.StartRedisCluster(ctx, 3, launch.Config{})
 	})
 }
 
@@ -80,7 +92,7 @@ func Start[S Server](t testing.TB, name, what string, start func(ctx context.Con
 		t.Skipf("needs %s: set ONCELINE_LOCAL=1 or ONCELINE_REQUIRE=%s", what, name)
 	}
 	s, err := start(context.Background())
-	if errors.Is(err, servers.ErrNotInstalled) && !required {
+	if errors.Is(err, launch.ErrNotInstalled) && !required {
 		t.Skip(err)
 	}
 	if err != nil {
@@ -94,30 +106,15 @@ func Start[S Server](t testing.TB, name, what string, start func(ctx context.Con
 	return s
 }
 
-// NATS starts a NATS, which needs nothing installed.
-func NATS(t testing.TB) *localstack.NATS {
-	t.Helper()
-	e, err := localstack.StartNATS(context.Background())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := e.Close(context.Background()); err != nil {
-			t.Error(err)
-		}
-	})
-	return e
-}
-
 // Shared is one server for all tests of a package, because starting a server takes longer than
 // most tests. A test that disturbs the server must not be parallel, and must leave it as it was.
 type Shared struct {
 	mu     sync.Mutex
-	server *servers.Database
+	server *dbserver.Database
 }
 
 // Get returns the server, which start creates at the first call.
-func (s *Shared) Get(t testing.TB, start func(testing.TB) *servers.Database) *servers.Database {
+func (s *Shared) Get(t testing.TB, start func(testing.TB) *dbserver.Database) *dbserver.Database {
 	t.Helper()
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/onceline/onceline/localstack/servers"
+	"github.com/onceline/onceline/internal/launch"
 	"go.uber.org/goleak"
 )
 
@@ -37,7 +37,7 @@ func (c closing) Close(context.Context) error { return c.err }
 // is required, a failure.
 func TestStart(t *testing.T) {
 	broken := errors.New("broken")
-	missing := fmt.Errorf("%w: install it", servers.ErrNotInstalled)
+	missing := fmt.Errorf("%w: install it", launch.ErrNotInstalled)
 	for _, c := range []struct {
 		local, require string
 		err, close     error

@@ -16,13 +16,13 @@ import (
 
 	"github.com/onceline/onceline"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/dbserver"
 	"github.com/onceline/onceline/internal/sqlstore"
 	"github.com/onceline/onceline/internal/testing/servertest"
-	"github.com/onceline/onceline/localstack/servers"
 )
 
 // newProxiedSystem returns a system whose services connect to proxyURL. The test reads the primary.
-func newProxiedSystem(t *testing.T, proxyURL string, primary *servers.Database) *system {
+func newProxiedSystem(t *testing.T, proxyURL string, primary *dbserver.Database) *system {
 	y := newSystem(t, "sqlite")
 	y.server = primary
 	y.db = y.openPool(primary.URL())

@@ -18,7 +18,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/onceline/onceline/localstack/internal/emulator"
+	"github.com/onceline/onceline/internal/emulator"
 )
 
 // envName is the environment variable that marks a process as an emulator's child. Its
@@ -218,21 +218,21 @@ func (b *Backend) Kill(context.Context) error {
 	return err
 }
 
-// tail is a writer that keeps the last TailSize bytes.
+// tail is a writer that keeps the last tailSize bytes.
 type tail struct {
 	mu sync.Mutex
 	b  []byte
 }
 
-// TailSize is how many bytes of a process's output an error quotes.
-const TailSize = 4 << 10
+// tailSize is how many bytes of a process's output an error quotes.
+const tailSize = 4 << 10
 
 func (t *tail) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.b = append(t.b, p...)
-	if len(t.b) > TailSize {
-		t.b = bytes.Clone(t.b[len(t.b)-TailSize:])
+	if len(t.b) > tailSize {
+		t.b = bytes.Clone(t.b[len(t.b)-tailSize:])
 	}
 	return len(p), nil
 }

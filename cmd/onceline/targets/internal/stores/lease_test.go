@@ -12,7 +12,8 @@ import (
 	"github.com/onceline/onceline/conformance"
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/redis"
-	"github.com/onceline/onceline/localstack/servers"
+	"github.com/onceline/onceline/internal/dbserver"
+	"github.com/onceline/onceline/internal/launch"
 )
 
 // If a lease extension times out, as it does for a paused consumer, the store's connection is
@@ -22,7 +23,7 @@ func TestLocalStoresLeaveTheZombieItsEffect(t *testing.T) {
 	if os.Getenv("ONCELINE_LOCAL") != "1" && !slices.Contains(strings.Split(os.Getenv("ONCELINE_REQUIRE"), ","), "redis") {
 		t.Skip("runs a real server: needs ONCELINE_LOCAL=1 or ONCELINE_REQUIRE=redis")
 	}
-	server, err := servers.StartRedis(t.Context())
+	server, err := dbserver.StartRedis(t.Context(), launch.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package servers
+package dbserver
 
 import (
 	"cmp"
@@ -9,14 +9,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/onceline/onceline/internal/launch"
 )
 
-// StartMySQL runs Oracle's MySQL 8 or later, and returns when it accepts clients. The program is
-// $ONCELINE_MYSQLD, or else mysqld on PATH. If there is none, or it is MariaDB's, the error is
-// [ErrNotInstalled]. The user root has all permissions and no password, and the database onceline
-// exists. An empty data directory of about 100 MB is kept in the cache directory.
-func StartMySQL(ctx context.Context, options ...ServerOption) (*Database, error) {
-	c := newServerConfig(options)
+// StartMySQL runs the installed MySQL.
+func StartMySQL(ctx context.Context, c launch.Config) (*Database, error) {
 	path, err := exec.LookPath(cmp.Or(os.Getenv("ONCELINE_MYSQLD"), "mysqld"))
 	var out []byte
 	if err == nil {
@@ -26,31 +24,31 @@ func StartMySQL(ctx context.Context, options ...ServerOption) (*Database, error)
 		err = fmt.Errorf("%s is MariaDB", path)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: MySQL: %w; install it (conda-forge has mysql-server) and set ONCELINE_MYSQLD to its mysqld", ErrNotInstalled, err)
+		return nil, fmt.Errorf("%w: MySQL: %w; install it (conda-forge has mysql-server) and set ONCELINE_MYSQLD to its mysqld", launch.ErrNotInstalled, err)
 	}
 	_, afterPath, _ := strings.Cut(string(out), " Ver ")
 	version := versionNumber.FindString(afterPath)
 	settings := []string{"--no-defaults", "--mysqlx=OFF", "--loose-innodb-redo-log-capacity=32M", "--secure-file-priv=NULL"}
-	empty := c.template(path, settings)
-	b := &singleServer{
-		name: "MySQL " + version, config: c,
-		ready: mysqlReady,
-		command: func(dir string, port int) (serverCommand, error) {
+	empty := templateFor(c, path, settings)
+	b := &launch.Server{
+		Name: "MySQL " + version, Config: c,
+		Ready: mysqlReady,
+		Command: func(dir string, port int) (launch.Command, error) {
 			as, err := unprivilegedUser(dir, "mysql")
 			if err != nil {
-				return serverCommand{}, err
+				return launch.Command{}, err
 			}
 			data, script := filepath.Join(dir, "data"), filepath.Join(dir, "init.sql")
 			const sql = "CREATE DATABASE IF NOT EXISTS onceline;\nCREATE USER IF NOT EXISTS root@'127.0.0.1';\nGRANT ALL ON *.* TO root@'127.0.0.1' WITH GRANT OPTION;\n"
 			if err := os.WriteFile(script, []byte(sql), 0o644); err != nil {
-				return serverCommand{}, fmt.Errorf("localstack: mysql: %w", err)
+				return launch.Command{}, fmt.Errorf("localstack: mysql: %w", err)
 			}
-			with := func(args ...string) serverCommand {
-				return serverCommand{name: "mysqld", path: path, dir: dir, as: as, log: filepath.Join(dir, "server.log"),
-					args: slices.Concat(settings, []string{"--datadir=" + data, "--tmpdir=" + dir}, args)}
+			with := func(args ...string) launch.Command {
+				return launch.Command{Name: "mysqld", Path: path, Dir: dir, As: as, Log: filepath.Join(dir, "server.log"),
+					Args: slices.Concat(settings, []string{"--datadir=" + data, "--tmpdir=" + dir}, args)}
 			}
 			if err := empty.createDataDir(data, as, func() error { return runInitOnce(dir, with("--initialize-insecure")) }); err != nil {
-				return serverCommand{}, err
+				return launch.Command{}, err
 			}
 			return with("--bind-address=127.0.0.1", fmt.Sprint("--port=", port), "--socket="+filepath.Join(dir, "socket"),
 				"--pid-file="+filepath.Join(dir, "pid"), "--init-file="+script, "--skip-name-resolve"), nil

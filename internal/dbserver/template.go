@@ -1,4 +1,4 @@
-package servers
+package dbserver
 
 import (
 	"archive/zip"
@@ -12,6 +12,8 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
+
+	"github.com/onceline/onceline/internal/launch"
 )
 
 // template is the path of a cached zip file that holds an empty data directory.
@@ -19,10 +21,10 @@ import (
 // is "" if there is no cache directory.
 type template string
 
-// template returns the template for the installed version of program with these
+// templateFor returns the template for the installed version of program with these
 // arguments.
-func (c *serverConfig) template(program string, args []string) template {
-	dir, err := c.cacheSubdir("templates")
+func templateFor(c launch.Config, program string, args []string) template {
+	dir, err := c.CacheSubdir("templates")
 	if err != nil {
 		return ""
 	}
@@ -65,7 +67,7 @@ func (t template) pack(dir string) error {
 	if err := errors.Join(w.AddFS(os.DirFS(dir)), w.Close()); err != nil {
 		return err
 	}
-	return writeFileAtomically(string(t), b.Bytes())
+	return launch.WriteFileAtomically(string(t), b.Bytes())
 }
 
 func (t template) unpack(dir string, owner *user.User) error {

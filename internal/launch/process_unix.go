@@ -1,6 +1,6 @@
 //go:build unix
 
-package servers
+package launch
 
 import (
 	"bytes"
@@ -15,9 +15,9 @@ import (
 	"time"
 )
 
-// serverProcess is one run of a server: a process and all of its descendants, in a
+// Process is one run of a server: a process and all of its descendants, in a
 // process group of their own.
-type serverProcess struct {
+type Process struct {
 	name, log string
 	cmd       *exec.Cmd
 	exited    chan struct{} // closed after the process has been waited for
@@ -31,34 +31,34 @@ type serverProcess struct {
 // and it is also sent when only the thread that started the program exits.
 const watchdogScript = `(trap '' HUP INT TERM; read _ <&3; kill -9 0) </dev/null >/dev/null 2>&1 & exec "$@" 3<&-`
 
-// run starts the server in a process group of its own. It ends when this process
+// Run starts the server in a process group of its own. It ends when this process
 // does.
-func (c serverCommand) run() (*serverProcess, error) {
-	log, err := os.OpenFile(c.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+func (c Command) Run() (*Process, error) {
+	log, err := os.OpenFile(c.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("localstack: %s: %w", c.name, err)
+		return nil, fmt.Errorf("localstack: %s: %w", c.Name, err)
 	}
 	defer log.Close()
 	guard, pulse, err := os.Pipe()
 	if err != nil {
-		return nil, fmt.Errorf("localstack: %s: %w", c.name, err)
+		return nil, fmt.Errorf("localstack: %s: %w", c.Name, err)
 	}
 	defer guard.Close()
-	cmd := exec.Command("/bin/sh", append([]string{"-c", watchdogScript, c.name, c.path}, c.args...)...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = c.dir, log, log
-	cmd.Env = append(os.Environ(), c.env...)
+	cmd := exec.Command("/bin/sh", append([]string{"-c", watchdogScript, c.Name, c.Path}, c.Args...)...)
+	cmd.Dir, cmd.Stdout, cmd.Stderr = c.Dir, log, log
+	cmd.Env = append(os.Environ(), c.Env...)
 	cmd.ExtraFiles = []*os.File{guard}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: !c.yields, Setsid: c.yields} // either setting creates a new process group
-	if c.as != nil {
-		uid, _ := strconv.ParseUint(c.as.Uid, 10, 32) // IDs are numeric on Unix
-		gid, _ := strconv.ParseUint(c.as.Gid, 10, 32)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: !c.Yields, Setsid: c.Yields} // either setting creates a new process group
+	if c.As != nil {
+		uid, _ := strconv.ParseUint(c.As.Uid, 10, 32) // IDs are numeric on Unix
+		gid, _ := strconv.ParseUint(c.As.Gid, 10, 32)
 		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
 	}
 	if err := cmd.Start(); err != nil {
 		_ = pulse.Close()
-		return nil, fmt.Errorf("localstack: %s: %w", c.name, err)
+		return nil, fmt.Errorf("localstack: %s: %w", c.Name, err)
 	}
-	p := &serverProcess{name: c.name, log: c.log, cmd: cmd, exited: make(chan struct{})}
+	p := &Process{name: c.Name, log: c.Log, cmd: cmd, exited: make(chan struct{})}
 	go func() { // ends with the process
 		p.err = cmd.Wait()
 		// Kill the rest of the group: the watchdog, and any children that the server left
@@ -70,26 +70,26 @@ func (c serverCommand) run() (*serverProcess, error) {
 	return p, nil
 }
 
-func (p *serverProcess) pid() int { return p.cmd.Process.Pid }
+func (p *Process) pid() int { return p.cmd.Process.Pid }
 
-func (p *serverProcess) terminate() { p.signalAndResume(syscall.SIGTERM) }
+func (p *Process) terminate() { p.signalAndResume(syscall.SIGTERM) }
 
-// interrupt sends SIGINT, on which some servers stop without waiting for their clients.
-func (p *serverProcess) interrupt() { p.signalAndResume(syscall.SIGINT) }
+// Interrupt sends SIGINT, on which some servers stop without waiting for their clients.
+func (p *Process) Interrupt() { p.signalAndResume(syscall.SIGINT) }
 
 // signalAndResume sends s and then SIGCONT, so that a paused process handles it too. Errors are
 // ignored, because a process that has exited needs no signal.
-func (p *serverProcess) signalAndResume(s syscall.Signal) {
+func (p *Process) signalAndResume(s syscall.Signal) {
 	_ = p.cmd.Process.Signal(s)
 	_ = p.cmd.Process.Signal(syscall.SIGCONT)
 }
 
-// kill sends SIGKILL to the process group and waits for the process to exit. It returns
+// Kill sends SIGKILL to the process group and waits for the process to exit. It returns
 // an error if the process had already exited.
-func (p *serverProcess) kill() error {
+func (p *Process) Kill() error {
 	select {
 	case <-p.exited:
-		return fmt.Errorf("localstack: %s had already exited: %w%s", p.name, p.exitError(), p.logTail())
+		return fmt.Errorf("localstack: %s had already exited: %w%s", p.name, p.exitError(), p.LogTail())
 	default:
 	}
 	_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL)
@@ -97,9 +97,9 @@ func (p *serverProcess) kill() error {
 	return nil
 }
 
-// pauseProcess suspends a process, which simulates a long pause of its machine. If the
+// PauseProcess suspends a process, which simulates a long pause of its machine. If the
 // system has /proc, it waits until all threads have stopped.
-func pauseProcess(p *os.Process) error {
+func PauseProcess(p *os.Process) error {
 	if err := p.Signal(syscall.SIGSTOP); err != nil {
 		return err
 	}
@@ -124,8 +124,11 @@ func hasRunningThread(pid int) bool {
 	})
 }
 
-// unpauseProcess resumes a suspended process.
-func unpauseProcess(p *os.Process) error { return p.Signal(syscall.SIGCONT) }
+// UnpauseProcess resumes a suspended process.
+func UnpauseProcess(p *os.Process) error { return p.Signal(syscall.SIGCONT) }
 
-func (p *serverProcess) pause() error   { return pauseProcess(p.cmd.Process) }
-func (p *serverProcess) unpause() error { return unpauseProcess(p.cmd.Process) }
+// Pause suspends the process.
+func (p *Process) Pause() error { return PauseProcess(p.cmd.Process) }
+
+// Unpause ends Pause.
+func (p *Process) Unpause() error { return UnpauseProcess(p.cmd.Process) }

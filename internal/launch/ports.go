@@ -1,4 +1,4 @@
-package servers
+package launch
 
 import (
 	"context"
@@ -11,8 +11,8 @@ import (
 	"github.com/onceline/onceline/internal/proxy"
 )
 
-// acceptsConnections reports whether something listens on a port of 127.0.0.1.
-func acceptsConnections(ctx context.Context, port int) bool {
+// AcceptsConnections reports whether something listens on a port of 127.0.0.1.
+func AcceptsConnections(ctx context.Context, port int) bool {
 	d := net.Dialer{Timeout: time.Second}
 	c, err := d.DialContext(ctx, "tcp", proxy.Loopback(port))
 	return err == nil && c.Close() == nil
@@ -47,7 +47,7 @@ func listenLow() (net.Listener, error) {
 		if err != nil {
 			continue
 		}
-		time.AfterFunc(serverReadyTimeout, func() { reservation.Close() })
+		time.AfterFunc(ReadyTimeout, func() { reservation.Close() })
 		if ln, err := net.Listen("tcp", proxy.Loopback(port)); err == nil {
 			return ln, nil
 		}
@@ -55,8 +55,8 @@ func listenLow() (net.Listener, error) {
 	return net.Listen("tcp", proxy.Loopback(0))
 }
 
-// freePorts returns n unused ports of 127.0.0.1.
-func freePorts(n int) ([]int, error) {
+// FreePorts returns n unused ports of 127.0.0.1.
+func FreePorts(n int) ([]int, error) {
 	ports := make([]int, n)
 	for i := range ports {
 		ln, err := listenLow()
@@ -69,16 +69,16 @@ func freePorts(n int) ([]int, error) {
 	return ports, nil
 }
 
-// keepPorts returns ports if all n of them are still free, and n new ports otherwise. A
+// KeepPorts returns ports if all n of them are still free, and n new ports otherwise. A
 // server thus keeps its ports across a restart, unless another program took one.
-func keepPorts(ports []int, n int) ([]int, error) {
+func KeepPorts(ports []int, n int) ([]int, error) {
 	for _, port := range ports {
 		if !proxy.Free(port) {
-			return freePorts(n)
+			return FreePorts(n)
 		}
 	}
 	if len(ports) == n {
 		return ports, nil
 	}
-	return freePorts(n)
+	return FreePorts(n)
 }

@@ -1,4 +1,4 @@
-package servers
+package launch
 
 import (
 	"context"
@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/onceline/onceline/internal/emulator"
 	"github.com/onceline/onceline/internal/proxy"
-	"github.com/onceline/onceline/localstack/internal/emulator"
 )
 
 // TestFreePorts: a server's ports are none that a client's connection could take
@@ -23,7 +23,7 @@ func TestFreePorts(t *testing.T) {
 	defer busy.Close()
 	seen := map[int]bool{busy.Addr().(*net.TCPAddr).Port: true}
 	for range 3 {
-		ports, err := freePorts(20)
+		ports, err := FreePorts(20)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -48,12 +48,12 @@ func TestAStartThatWillDoLater(t *testing.T) {
 				b, _ := os.ReadFile(filepath.Join(dir, name)) // "" if it isn't there
 				return strings.TrimSpace(string(b))
 			}
-			b := &singleServer{name: "a script",
-				command: func(dir string, _ int) (serverCommand, error) {
-					return serverCommand{name: "sh", path: "/bin/sh", args: []string{"-c", script}, dir: dir, log: filepath.Join(dir, "log")}, nil
+			b := &Server{Name: "a script",
+				Command: func(dir string, _ int) (Command, error) {
+					return Command{Name: "sh", Path: "/bin/sh", Args: []string{"-c", script}, Dir: dir, Log: filepath.Join(dir, "log")}, nil
 				},
-				ready:      func(context.Context, int) bool { _, err := os.Stat(filepath.Join(dir, "ready")); return err == nil },
-				retryStart: func(said string) bool { return strings.Contains(said, again) },
+				Ready:      func(context.Context, int) bool { _, err := os.Stat(filepath.Join(dir, "ready")); return err == nil },
+				RetryStart: func(said string) bool { return strings.Contains(said, again) },
 			}
 			err := b.Start(t.Context(), dir)
 			if (err == nil) != (want == "3") || file("starts") != want {
@@ -66,50 +66,30 @@ func TestAStartThatWillDoLater(t *testing.T) {
 	}
 }
 
-func TestStillInUse(t *testing.T) {
-	const (
-		old    = "FATAL:  terminating connection due to unexpected postmaster exit"
-		inUse  = "FATAL:  pre-existing shared memory block (key 132681, ID 688159) is still in use"
-		hint   = "HINT:  Terminate any old server processes"
-		broken = "FATAL:  could not open file"
-	)
-	for said, want := range map[string]bool{
-		strings.Join([]string{old, inUse, hint}, "\n"):               true,
-		strings.Join([]string{old, inUse, hint, old, old}, "\n"):     true,
-		strings.Join([]string{inUse, hint, old, broken, hint}, "\n"): false,
-		strings.Join([]string{old, broken}, "\n"):                    false,
-		"": false,
-	} {
-		if got := stillInUse(said); got != want {
-			t.Errorf("%v of %q", got, said)
-		}
-	}
-}
-
 func TestServerWhosePortWasTakenGetsAnother(t *testing.T) {
 	dir := t.TempDir()
 	var tried []int
-	b := &singleServer{name: "a script",
-		command: func(dir string, port int) (serverCommand, error) {
+	b := &Server{Name: "a script",
+		Command: func(dir string, port int) (Command, error) {
 			script := "touch ready; exec sleep 60"
 			if tried = append(tried, port); len(tried) == 1 {
 				other, err := net.Listen("tcp", proxy.Loopback(port))
 				if err != nil {
-					return serverCommand{}, err
+					return Command{}, err
 				}
 				t.Cleanup(func() { other.Close() })
 				script = "echo 'bind: Address already in use'; exit 1"
 			}
-			return serverCommand{name: "sh", path: "/bin/sh", args: []string{"-c", script}, dir: dir, log: filepath.Join(dir, "log")}, nil
+			return Command{Name: "sh", Path: "/bin/sh", Args: []string{"-c", script}, Dir: dir, Log: filepath.Join(dir, "log")}, nil
 		},
-		ready: func(context.Context, int) bool { _, err := os.Stat(filepath.Join(dir, "ready")); return err == nil },
+		Ready: func(context.Context, int) bool { _, err := os.Stat(filepath.Join(dir, "ready")); return err == nil },
 	}
-	b.config.dataDir = dir
-	s, err := openSingle(t.Context(), &emulator.Core{Broker: "script"}, b)
-	if err != nil {
+	b.Config.DataDir = dir
+	core := &emulator.Core{Broker: "script"}
+	if err := b.Open(t.Context(), core); err != nil {
 		t.Fatal(err)
 	}
-	defer s.Close(t.Context())
+	defer core.Close(t.Context())
 	if len(tried) != 2 || tried[0] == tried[1] || b.Direct() != proxy.Loopback(tried[1]) {
 		t.Errorf("tried the ports %v, and runs on %s", tried, b.Direct())
 	}

@@ -1,4 +1,4 @@
-package servers
+package dbserver
 
 import (
 	"context"
@@ -6,6 +6,8 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+
+	"github.com/onceline/onceline/internal/launch"
 )
 
 // pgBouncerConfig is the template for pgbouncer.ini. The pool has only two
@@ -21,10 +23,8 @@ pool_mode = transaction
 default_pool_size = 2
 `
 
-// StartPgBouncer runs the installed PgBouncer in transaction mode in front of a server from
-// [StartPostgres], and returns when it accepts clients. If none is installed, the error wraps
-// [ErrNotInstalled]. All clients share two server connections.
-func StartPgBouncer(ctx context.Context, postgres *Database, options ...ServerOption) (*Database, error) {
+// StartPgBouncer runs the installed PgBouncer in transaction mode in front of postgres.
+func StartPgBouncer(ctx context.Context, postgres *Database, c launch.Config) (*Database, error) {
 	path, version, err := findServer(ctx, "PgBouncer", "pgbouncer", "pgbouncer", "/usr/sbin/pgbouncer")
 	if err != nil {
 		return nil, err
@@ -33,20 +33,20 @@ func StartPgBouncer(ctx context.Context, postgres *Database, options ...ServerOp
 	if err != nil {
 		return nil, fmt.Errorf("localstack: pgbouncer: %w", err)
 	}
-	b := &singleServer{
-		name: "PgBouncer " + version, config: newServerConfig(options),
-		halt:  (*serverProcess).interrupt, // newer versions wait for their clients after SIGTERM
-		ready: postgresReady,
-		command: func(dir string, port int) (serverCommand, error) {
+	b := &launch.Server{
+		Name: "PgBouncer " + version, Config: c,
+		Halt:  (*launch.Process).Interrupt, // newer versions wait for their clients after SIGTERM
+		Ready: postgresReady,
+		Command: func(dir string, port int) (launch.Command, error) {
 			as, err := unprivilegedUser(dir, "postgres")
 			if err != nil {
-				return serverCommand{}, err
+				return launch.Command{}, err
 			}
 			config := filepath.Join(dir, "pgbouncer.ini")
 			if err := os.WriteFile(config, fmt.Appendf(nil, pgBouncerConfig, server.Hostname(), server.Port(), port), 0o644); err != nil {
-				return serverCommand{}, fmt.Errorf("localstack: pgbouncer: %w", err)
+				return launch.Command{}, fmt.Errorf("localstack: pgbouncer: %w", err)
 			}
-			return serverCommand{name: "pgbouncer", path: path, args: []string{config}, dir: dir, as: as, log: filepath.Join(dir, "server.log")}, nil
+			return launch.Command{Name: "pgbouncer", Path: path, Args: []string{config}, Dir: dir, As: as, Log: filepath.Join(dir, "server.log")}, nil
 		},
 	}
 	return openDatabase(ctx, "pgbouncer", version, b, func(addr string) string {

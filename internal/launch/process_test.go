@@ -1,6 +1,6 @@
 //go:build unix
 
-package servers
+package launch
 
 import (
 	"bufio"
@@ -27,7 +27,7 @@ func init() {
 		return
 	}
 	// A server with a child of its own, as a script around one is.
-	p, err := serverCommand{name: "sleeper", path: "/bin/sh", args: []string{"-c", `sleep 600 & echo $! >child; wait`}, dir: dir, log: filepath.Join(dir, "log")}.run()
+	p, err := Command{Name: "sleeper", Path: "/bin/sh", Args: []string{"-c", `sleep 600 & echo $! >child; wait`}, Dir: dir, Log: filepath.Join(dir, "log")}.Run()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
@@ -72,9 +72,9 @@ func TestServerEndsWithItsParent(t *testing.T) {
 
 func TestServerProcess(t *testing.T) {
 	dir := t.TempDir()
-	start := func(script string) *serverProcess {
+	start := func(script string) *Process {
 		t.Helper()
-		p, err := serverCommand{name: "script", path: "/bin/sh", args: []string{"-c", script}, dir: dir, log: filepath.Join(dir, "log")}.run()
+		p, err := Command{Name: "script", Path: "/bin/sh", Args: []string{"-c", script}, Dir: dir, Log: filepath.Join(dir, "log")}.Run()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -83,10 +83,10 @@ func TestServerProcess(t *testing.T) {
 	never := func(context.Context) bool { return false }
 
 	failed := start("echo no licence; exit 3")
-	if err := failed.awaitReady(t.Context(), never); err == nil || !strings.Contains(err.Error(), "exit status 3") || !strings.Contains(err.Error(), "no licence") {
+	if err := failed.AwaitReady(t.Context(), never); err == nil || !strings.Contains(err.Error(), "exit status 3") || !strings.Contains(err.Error(), "no licence") {
 		t.Errorf("a server that ends while it starts: %v", err)
 	}
-	if err := failed.kill(); err == nil {
+	if err := failed.Kill(); err == nil {
 		t.Error("a server that had ended was killed")
 	}
 
@@ -94,22 +94,22 @@ func TestServerProcess(t *testing.T) {
 	within(t, "the trap", func() bool { _, err := os.Stat(filepath.Join(dir, "up")); return err == nil })
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	if err := deaf.awaitReady(ctx, never); !errors.Is(err, context.DeadlineExceeded) || !deaf.alive() {
+	if err := deaf.AwaitReady(ctx, never); !errors.Is(err, context.DeadlineExceeded) || !deaf.Alive() {
 		t.Errorf("waiting for a server: %v", err)
 	}
-	if err := deaf.stop(ctx); !errors.Is(err, context.DeadlineExceeded) || deaf.alive() {
+	if err := deaf.Stop(ctx); !errors.Is(err, context.DeadlineExceeded) || deaf.Alive() {
 		t.Errorf("a server that does not stop: %v", err)
 	}
-	if err := deaf.stop(t.Context()); err != nil {
+	if err := deaf.Stop(t.Context()); err != nil {
 		t.Errorf("stopped again: %v", err)
 	}
-	var none *serverProcess
-	if err := none.stop(t.Context()); err != nil || none.alive() {
+	var none *Process
+	if err := none.Stop(t.Context()); err != nil || none.Alive() {
 		t.Errorf("a server that was never started: %v", err)
 	}
 	kind := start("sleep 600")
 	pid := kind.pid()
-	if err := kind.stop(t.Context()); err != nil {
+	if err := kind.Stop(t.Context()); err != nil {
 		t.Errorf("stop: %v", err)
 	}
 	within(t, "its end", func() bool { return !running(pid) })
@@ -133,15 +133,5 @@ func within(t *testing.T, what string, so func() bool) {
 			t.Fatalf("waited for %s", what)
 		}
 		time.Sleep(5 * time.Millisecond)
-	}
-}
-
-func TestJavaVersion(t *testing.T) {
-	for out, want := range map[string]int{
-		`openjdk version "17.0.15" 2025-04-15`: 17, `java version "1.8.0_292"`: 8, `openjdk version "21-ea" 2023`: 21, "nonsense": 0,
-	} {
-		if _, major := javaVersion(out); major != want {
-			t.Errorf("%q is %d, want %d", out, major, want)
-		}
 	}
 }

@@ -1,4 +1,4 @@
-package servers
+package dbserver
 
 import (
 	"bufio"
@@ -13,56 +13,51 @@ import (
 	"sync"
 	"time"
 
+	"github.com/onceline/onceline/internal/launch"
 	"github.com/onceline/onceline/internal/proxy"
 )
 
-// StartRedis runs the installed Valkey or Redis, and returns when it accepts clients. If
-// neither is installed, the error wraps [ErrNotInstalled]. The server syncs each write to
-// its log before it responds (appendfsync always), so acknowledged writes survive Kill.
-func StartRedis(ctx context.Context, options ...ServerOption) (*Database, error) {
-	return startRedis(ctx, newServerConfig(options), nil)
+// StartRedis runs the installed Valkey or Redis.
+func StartRedis(ctx context.Context, c launch.Config) (*Database, error) {
+	return startRedis(ctx, c, nil)
 }
 
 // startRedis runs one server. If more is not nil, startRedis calls it with the
 // server's own port and the proxy's port, and adds the result to the server's
 // arguments.
-func startRedis(ctx context.Context, c serverConfig, more func(port, entry int) ([]string, error)) (*Database, error) {
+func startRedis(ctx context.Context, c launch.Config, more func(port, entry int) ([]string, error)) (*Database, error) {
 	path, version, err := findServer(ctx, "Valkey or Redis", "valkey-server or redis-server", "valkey-server", "redis-server")
 	if err != nil {
 		return nil, err
 	}
-	b := &singleServer{
-		name: filepath.Base(path) + " " + version, config: c,
-		ready: func(ctx context.Context, port int) bool {
+	b := &launch.Server{
+		Name: filepath.Base(path) + " " + version, Config: c,
+		Ready: func(ctx context.Context, port int) bool {
 			return probeServer(ctx, port, []byte("PING\r\n"), func(b []byte) bool { return b[0] == '+' })
 		},
 	}
-	b.command = func(dir string, port int) (serverCommand, error) {
+	b.Command = func(dir string, port int) (launch.Command, error) {
 		args := []string{"--bind", "127.0.0.1", "--port", fmt.Sprint(port), "--dir", dir, "--appendonly", "yes", "--appendfsync", "always", "--save", "", "--daemonize", "no"}
 		if more != nil {
-			extra, err := more(port, b.proxyPort)
+			extra, err := more(port, b.ProxyPort)
 			if err != nil {
-				return serverCommand{}, err
+				return launch.Command{}, err
 			}
 			args = append(args, extra...)
 		}
-		return serverCommand{name: "redis", path: path, dir: dir, log: filepath.Join(dir, "server.log"), args: args}, nil
+		return launch.Command{Name: "redis", Path: path, Dir: dir, Log: filepath.Join(dir, "server.log"), Args: args}, nil
 	}
 	return openDatabase(ctx, "redis", version, b, func(addr string) string { return "redis://" + addr + "/0" })
 }
 
-// RedisCluster is a cluster of Valkey or Redis servers without replicas, so a node's hash
-// slots are unavailable while it is down. Its methods are safe for concurrent use.
+// RedisCluster is a cluster of Valkey or Redis servers without replicas.
 type RedisCluster struct{ nodes []*Database }
 
 // hashSlots is how many slots a cluster has.
 const hashSlots = 16384
 
-// StartRedisCluster runs a cluster of at least three servers, each as [StartRedis] does,
-// and returns when all of them report that the cluster is complete. It needs Redis 7 or
-// Valkey. Redirects point clients to the fault proxies. The nodes connect to each other
-// directly, so Freeze and Slow don't affect that traffic.
-func StartRedisCluster(ctx context.Context, nodes int, options ...ServerOption) (_ *RedisCluster, err error) {
+// StartRedisCluster runs a cluster of at least three servers, and waits until it is complete.
+func StartRedisCluster(ctx context.Context, nodes int, base launch.Config) (_ *RedisCluster, err error) {
 	if nodes < 3 {
 		return nil, fmt.Errorf("localstack: redis: a cluster needs at least 3 nodes, not %d", nodes)
 	}
@@ -72,22 +67,21 @@ func StartRedisCluster(ctx context.Context, nodes int, options ...ServerOption) 
 			err = errors.Join(err, c.Close(context.WithoutCancel(ctx)))
 		}
 	}()
-	base := newServerConfig(options)
 	real := make([][2]int, nodes) // each node's own client port and cluster bus port
 	for n := range nodes {
 		config := base
-		if base.port != 0 {
-			config.port = base.port + n
+		if base.Port != 0 {
+			config.Port = base.Port + n
 		}
-		if base.dataDir != "" {
-			config.dataDir = filepath.Join(base.dataDir, fmt.Sprint("node-", n))
+		if base.DataDir != "" {
+			config.DataDir = filepath.Join(base.DataDir, fmt.Sprint("node-", n))
 		}
 		d, err := startRedis(ctx, config, func(port, entry int) ([]string, error) {
 			var bus []int
 			if real[n][1] != 0 {
 				bus = []int{real[n][1]}
 			}
-			bus, err := keepPorts(bus, 1)
+			bus, err := launch.KeepPorts(bus, 1)
 			if err != nil {
 				return nil, err
 			}
@@ -112,7 +106,7 @@ func StartRedisCluster(ctx context.Context, nodes int, options ...ServerOption) 
 			said, err := redisCommand(ctx, real[n][0], command)
 			// With an existing data directory the node is already configured, so ignore an
 			// error reply.
-			if err == nil && said != "OK" && base.dataDir == "" {
+			if err == nil && said != "OK" && base.DataDir == "" {
 				err = errors.New(said)
 			}
 			if err != nil {
@@ -123,8 +117,7 @@ func StartRedisCluster(ctx context.Context, nodes int, options ...ServerOption) 
 	return c, c.Await(ctx)
 }
 
-// Nodes returns the servers, which can be killed, restarted, frozen and disconnected
-// individually. [RedisCluster.Close] closes them.
+// Nodes returns the servers.
 func (c *RedisCluster) Nodes() []*Database { return c.nodes }
 
 // URL returns the addresses of all nodes, in the form that clients take for a cluster:
@@ -146,15 +139,13 @@ func (c *RedisCluster) Addresses() []string {
 	return addrs
 }
 
-// Await blocks until every node reports that it knows all other nodes and that all slots
-// are served. After a node was down this takes seconds. Await fails when ctx ends, or
-// after three minutes.
+// Await blocks until every node knows all other nodes, and all slots are served.
 func (c *RedisCluster) Await(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, serverReadyTimeout, fmt.Errorf("the cluster was not complete within %v", serverReadyTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, launch.ReadyTimeout, fmt.Errorf("the cluster was not complete within %v", launch.ReadyTimeout))
 	defer cancel()
 	for n, d := range c.nodes {
 		for last := ""; ; {
-			said, err := redisCommand(ctx, d.server.process.directPort(), "CLUSTER INFO")
+			said, err := redisCommand(ctx, d.server.DirectPort(), "CLUSTER INFO")
 			if err == nil && strings.Contains(said, "cluster_state:ok") && strings.Contains(said, fmt.Sprintf("cluster_known_nodes:%d\r", len(c.nodes))) {
 				break
 			}
@@ -162,7 +153,7 @@ func (c *RedisCluster) Await(ctx context.Context) error {
 			if err != nil {
 				last = err.Error()
 			}
-			if !pauseFor(ctx, serverPollInterval) {
+			if !launch.PauseFor(ctx, launch.PollInterval) {
 				return fmt.Errorf("localstack: redis: node %d: %w; its last reply was: %s", n, context.Cause(ctx), last)
 			}
 		}
@@ -179,13 +170,6 @@ func (c *RedisCluster) Close(ctx context.Context) error {
 	}
 	all.Wait()
 	return errors.Join(errs...)
-}
-
-// directPort returns the server's own port, which bypasses the proxy.
-func (b *singleServer) directPort() int {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.port
 }
 
 // redisCommand sends an inline command and returns the text of the reply, which is a status,

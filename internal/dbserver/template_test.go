@@ -1,4 +1,4 @@
-package servers
+package dbserver
 
 import (
 	"bytes"
@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/onceline/onceline/internal/launch"
 )
 
 func TestTemplate(t *testing.T) {
@@ -15,12 +17,12 @@ func TestTemplate(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c, program := serverConfig{cacheDir: t.TempDir()}, filepath.Join(t.TempDir(), "init")
+	c, program := launch.Config{CacheDir: t.TempDir()}, filepath.Join(t.TempDir(), "init")
 	must(os.WriteFile(program, []byte("1"), 0o600))
 	fill := func(when string, asks bool, args ...string) string {
 		t.Helper()
 		dir, asked := filepath.Join(t.TempDir(), "data"), false
-		must(c.template(program, args).createDataDir(dir, nil, func() error {
+		must(templateFor(c, program, args).createDataDir(dir, nil, func() error {
 			asked = true
 			return errors.Join(os.Mkdir(dir, 0o700), os.Mkdir(filepath.Join(dir, "empty"), 0o700), os.WriteFile(filepath.Join(dir, "file"), []byte("content"), 0o600))
 		}))
@@ -34,7 +36,7 @@ func TestTemplate(t *testing.T) {
 	used := fill("again", false)
 	fill("with other arguments", true, "--other")
 
-	kept := c.template(program, nil)
+	kept := templateFor(c, program, nil)
 	must(os.WriteFile(filepath.Join(used, "mine"), nil, 0o600))
 	must(kept.createDataDir(used, nil, func() error { return errors.New("a data directory in use was initialized again") }))
 	_, err := os.Stat(filepath.Join(used, "mine"))
