@@ -31,18 +31,20 @@ var (
 	allModes   = append(slices.Clone(sixBrokers), "rabbitmq queue=classic", "rabbitmq queue=stream", "kafka mode=share", "pubsub exactly-once=true")
 )
 
+// runningModes limits the modes that run at once, in all tests together. Under the race detector,
+// the polls of ten modes' replicas can use up a busy machine's cores.
+var runningModes = make(chan struct{}, 4)
+
 // onEachBroker runs a test on SQLite and each mode, which is an emulator and a URL parameter.
 // Without ONCELINE_EMULATORS=all it runs only one mode: the first of NATS, or else the first.
 func onEachBroker(t *testing.T, modes []string, test func(y *system, e localstack.Emulator)) {
 	defaultMode := max(0, slices.IndexFunc(modes, func(mode string) bool { return strings.HasPrefix(mode, "nats") }))
 
-	// Under the race detector, the polls of ten modes' replicas can use up a busy machine's cores.
-	running := make(chan struct{}, 4)
 	var all sync.WaitGroup
 	for i, mode := range modes {
 		all.Go(func() {
-			running <- struct{}{}
-			defer func() { <-running }()
+			runningModes <- struct{}{}
+			defer func() { <-runningModes }()
 			t.Run(mode, func(t *testing.T) {
 				if i != defaultMode {
 					servertest.SkipUnlessAllEmulators(t)
@@ -71,6 +73,7 @@ func onEachBroker(t *testing.T, modes []string, test func(y *system, e localstac
 }
 
 func TestReplicasStartTogetherAndHandleFailuresAlikeOnEachBroker(t *testing.T) {
+	t.Parallel()
 	onEachBroker(t, allModes, func(y *system, _ localstack.Emulator) { y.runReplicasWithFailures("shop") })
 }
 
@@ -110,6 +113,7 @@ func (y *system) runReplicasWithFailures(prefix string) {
 }
 
 func TestOrderedTopicRunsKeysInParallel(t *testing.T) {
+	t.Parallel()
 	onEachBroker(t, sixBrokers, func(y *system, _ localstack.Emulator) {
 		s := y.open()
 		orders := onceline.NewTopic[string](s, "orders", onceline.Ordered())
@@ -122,6 +126,7 @@ func TestOrderedTopicRunsKeysInParallel(t *testing.T) {
 }
 
 func TestServiceAcceptsEventsWhileTheBrokerIsDownAtStartUp(t *testing.T) {
+	t.Parallel()
 	onEachBroker(t, sixBrokers, func(y *system, e localstack.Emulator) {
 		e.Freeze()
 		r := y.start(succeed)
@@ -135,6 +140,7 @@ func TestServiceAcceptsEventsWhileTheBrokerIsDownAtStartUp(t *testing.T) {
 
 // The limits of Pub/Sub and RabbitMQ queues are only compared, because their bodies are too large for a quick test.
 func TestBrokerTakesTheLargestEventThatPublishAccepts(t *testing.T) {
+	t.Parallel()
 	onEachBroker(t, append(slices.Clone(sixBrokers), "rabbitmq queue=stream"), func(y *system, _ localstack.Emulator) {
 		s := y.open()
 		blobs := onceline.NewTopic[[]byte](s, "blobs")

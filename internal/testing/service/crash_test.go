@@ -40,6 +40,7 @@ func runCrashingReplica(u urls) error {
 
 // Only RabbitMQ's quorum queues count deliveries across a crash. The other modes here don't.
 func TestEventThatCrashesTheProcessRunsOutOfAttempts(t *testing.T) {
+	t.Parallel()
 	onEachBroker(t, []string{"rabbitmq", "rabbitmq queue=stream", "servicebus", "kafka instance=one"}, func(y *system, _ localstack.Emulator) {
 		s := y.open()
 		y.publish(replica{Service: s, orders: onceline.NewTopic[string](s, "orders", onceline.Ordered())}, "k-0", "k-1", "k-2", "a-0", "b-0")

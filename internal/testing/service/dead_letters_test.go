@@ -43,6 +43,7 @@ func TestUndecodableBodyIsKeptAndCanBeCorrected(t *testing.T) {
 }
 
 func TestTwoOperatorsRetryOneGroupInKeyOrder(t *testing.T) {
+	t.Parallel()
 	onEachStore(t, func(y *system) {
 		const n = 110 // more than one page
 		s := y.open()

@@ -14,6 +14,7 @@ import (
 )
 
 func TestWaitIdleFollowsAChainOfServicesOnEachBroker(t *testing.T) {
+	t.Parallel()
 	onEachBroker(t, allModes, func(y *system, _ localstack.Emulator) {
 		z := newSystem(y.T, "sqlite")
 		z.config.Broker = y.config.Broker

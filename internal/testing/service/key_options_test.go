@@ -26,6 +26,7 @@ func failUntil(fixed *atomic.Bool) func(context.Context, *sql.Tx, event) error {
 }
 
 func TestDeadLetterHoldsItsKeyUntilItIsRetriedOrDeleted(t *testing.T) {
+	t.Parallel()
 	for name, attempts := range map[string]int{"at the first attempt": 1, "at a retry": 2} {
 		t.Run(name, func(t *testing.T) {
 			onEachStore(t, func(y *system) {

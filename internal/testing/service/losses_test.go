@@ -78,6 +78,7 @@ func (y *system) receiveID(conn broker.Conn, e broker.Entity) string {
 }
 
 func TestSendingToATopicWithoutAGroupWarnsIfTheBrokerDiscards(t *testing.T) {
+	t.Parallel()
 	for want, modes := range map[bool][]string{true: discardingModes, false: {"nats", "kafka", "sqs fanout="}} {
 		onEachBroker(t, modes, func(y *system, _ localstack.Emulator) {
 			y.publish(y.startProducer(), "a")
@@ -90,6 +91,7 @@ func TestSendingToATopicWithoutAGroupWarnsIfTheBrokerDiscards(t *testing.T) {
 }
 
 func TestOutboxWaitsForTheGroupsOfARecreatedTopic(t *testing.T) {
+	t.Parallel()
 	onEachBroker(t, discardingModes, func(y *system, _ localstack.Emulator) {
 		ctx, conn := y.Context(), y.dialBroker()
 		topic := broker.Entity{Topic: "orders", FanOut: true}
@@ -235,6 +237,7 @@ func TestOutboxWaitsForGroupsThatAnOutageHasRemoved(t *testing.T) {
 }
 
 func TestOnlyTheUsersURLSettingsWarnAndOnlyOnce(t *testing.T) {
+	t.Parallel()
 	const topics = 12
 	for mode, setting := range map[string]string{"nats": "max-age=168h", "kafka": "partitions=12"} {
 		onEachBroker(t, []string{mode}, func(y *system, _ localstack.Emulator) {
@@ -267,6 +270,7 @@ func TestOnlyTheUsersURLSettingsWarnAndOnlyOnce(t *testing.T) {
 }
 
 func TestSQSKeepsEventsForTwoWeeks(t *testing.T) {
+	t.Parallel()
 	onEachBroker(t, []string{"sqs wait=1s"}, func(y *system, e localstack.Emulator) {
 		consumer := y.start(succeed)
 		y.publish(consumer, "first")
@@ -283,6 +287,7 @@ func TestSQSKeepsEventsForTwoWeeks(t *testing.T) {
 }
 
 func TestRelayAndBridgeKeepAnIDThatAnotherTopicOfTheStreamHas(t *testing.T) {
+	t.Parallel()
 	const n = 20
 	onEachBroker(t, []string{"nats"}, func(y *system, _ localstack.Emulator) {
 		ctx, conn := y.Context(), y.dialBroker()

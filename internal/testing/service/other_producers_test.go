@@ -100,6 +100,7 @@ func TestKeyOfAnOptionOrdersEventsBeforeTheyAreScheduled(t *testing.T) {
 }
 
 func TestKeyFromKeepsTheOrderOfTheBrokersOwnKey(t *testing.T) {
+	t.Parallel()
 	onEachBroker(t, []string{"sqs", "pubsub exactly-once=true", "servicebus", "rabbitmq", "nats", "kafka"}, func(y *system, _ localstack.Emulator) {
 		var calls journal
 		s := y.open()
@@ -264,6 +265,7 @@ func TestMalformedCloudEventIsNeitherIgnoredNorRetried(t *testing.T) {
 
 // The handler publishes another producer's event again, with more headers than SQS has attributes.
 func TestOwnCloudEventKeepsItsIDOnEachBroker(t *testing.T) {
+	t.Parallel()
 	onEachBroker(t, sixBrokers, func(y *system, _ localstack.Emulator) {
 		var calls journal
 		s := y.open()

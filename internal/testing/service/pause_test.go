@@ -53,6 +53,7 @@ func (y *system) awaitSubscribed(n int) {
 }
 
 func TestPauseCoversAllReplicasAndSurvivesRestarts(t *testing.T) {
+	t.Parallel()
 	onEachStore(t, func(y *system) {
 		a := y.start(succeed)
 		b := y.start(succeed)

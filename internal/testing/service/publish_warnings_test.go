@@ -108,6 +108,7 @@ func (y *system) withShiftedClock(database string, shift time.Duration) string {
 }
 
 func TestRunWarnsAboutTheMemoryBrokerOnlyOutsideATest(t *testing.T) {
+	t.Parallel()
 	const warning = "lost when the process ends"
 	y := newSystem(t, "sqlite")
 	check(t, onceline.WaitIdle(t.Context(), y.start(succeed).Service))

@@ -37,6 +37,7 @@ func (p *pair) redrive(r replica) {
 }
 
 func TestOvertakenEventBecomesADeadLetter(t *testing.T) {
+	t.Parallel()
 	onEachPair(t, func(p *pair) {
 		r := p.bill(succeed)
 		p.lose("k-1", "k-2", "other-1")
@@ -54,6 +55,7 @@ func TestOvertakenEventBecomesADeadLetter(t *testing.T) {
 }
 
 func TestRestoredEventRunsBeforeLaterOnesThatWait(t *testing.T) {
+	t.Parallel()
 	onEachPair(t, func(p *pair) {
 		var isFixed atomic.Bool
 		p.bill(func(_ context.Context, _ *sql.Tx, e event) error {
@@ -167,6 +169,7 @@ func TestSecondRunFinishesTheRowsOfAKilledOne(t *testing.T) {
 }
 
 func TestRestoreHonoursHoldKey(t *testing.T) {
+	t.Parallel()
 	onEachPair(t, func(p *pair) {
 		var isFixed atomic.Bool
 		r := p.bill(func(_ context.Context, _ *sql.Tx, e event) error {

@@ -67,6 +67,7 @@ func TestDefaultRetriesSpanADay(t *testing.T) {
 }
 
 func TestKeyWaitsForRetriesButNotForDeadLetters(t *testing.T) {
+	t.Parallel()
 	for name, option := range map[string]onceline.HandlerOption{"alone": onceline.Workers(0), "grouped": onceline.GroupCommit()} {
 		t.Run(name, func(t *testing.T) {
 			onEachStore(t, func(y *system) {

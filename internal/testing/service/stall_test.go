@@ -69,6 +69,7 @@ func TestRetryThatReconnectsAfterItsDeadlineSpendsNoAttempt(t *testing.T) {
 }
 
 func TestEntitiesMaySetTheLeaseWithoutCheckingForAGroup(t *testing.T) {
+	t.Parallel()
 	onEachBroker(t, []string{"nats"}, func(y *system, _ localstack.Emulator) {
 		s := y.open()
 		orders := onceline.NewTopic[string](s, "orders", onceline.Entities(func(e *broker.Entity) { e.Lease = time.Minute }))

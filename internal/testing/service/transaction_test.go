@@ -123,6 +123,7 @@ func TestReplicaDoesNotRepeatACallWhoseSuccessItIsStillRecording(t *testing.T) {
 }
 
 func TestBrokerReconnectDoesNotInterruptACall(t *testing.T) {
+	t.Parallel()
 	onEachBroker(t, []string{"rabbitmq"}, func(y *system, emulator localstack.Emulator) {
 		var calls journal
 		redelivered := make(chan struct{})

@@ -14,6 +14,7 @@ import (
 )
 
 func TestWaitDueIgnoresRemindersAndPostponedKeys(t *testing.T) {
+	t.Parallel()
 	onEachStore(t, func(y *system) {
 		y.config.Backoff = broker.FixedBackoff(50 * time.Millisecond)
 		r := y.start(func(ctx context.Context, tx *sql.Tx, e event) error {

@@ -38,6 +38,7 @@ func (y *system) change(method func(context.Context, onceline.DeadLetterFilter) 
 }
 
 func TestWaitingEventsAreListedAndRunNow(t *testing.T) {
+	t.Parallel()
 	onEachStore(t, func(y *system) {
 		var fixed atomic.Bool
 		r := y.start(failUntil(&fixed), hourlyRetries)
@@ -78,6 +79,7 @@ func TestWaitingEventsAreListedAndRunNow(t *testing.T) {
 }
 
 func TestKeyContinuesInOrderAfterAWaitingEventIsRemoved(t *testing.T) {
+	t.Parallel()
 	onEachStore(t, func(y *system) {
 		var fixed atomic.Bool
 		r := y.start(failUntil(&fixed), hourlyRetries)
@@ -124,6 +126,7 @@ func TestNoSelectedEventRunsWhileALongKeyIsDeleted(t *testing.T) {
 }
 
 func TestGivenUpEventHoldsItsKeyAtItsOwnPlace(t *testing.T) {
+	t.Parallel()
 	onEachStore(t, func(y *system) {
 		var fixed atomic.Bool
 		r := y.start(failUntil(&fixed), hourlyRetries, onceline.HoldKey())
@@ -238,6 +241,7 @@ func TestTransactionThatOutlastsItsLeaseIsLeftAlone(t *testing.T) {
 }
 
 func TestOperatorsGiveUpEachEventOnceUnderTraffic(t *testing.T) {
+	t.Parallel()
 	onEachStore(t, func(y *system) {
 		r := y.start(func(_ context.Context, _ *sql.Tx, e event) error {
 			if strings.HasSuffix(e.ID, "-0") || e.Key == "" {
