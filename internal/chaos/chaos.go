@@ -71,6 +71,7 @@ type Chaos struct {
 	seed    uint64
 	log     func(Event)
 	brokers []*tally
+	clients clients
 
 	paused     atomic.Bool                // no event is injected any more
 	supervisor atomic.Pointer[supervisor] // set during Test

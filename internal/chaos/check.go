@@ -25,7 +25,7 @@ func (s *supervisor) check(ctx context.Context) (failed bool, err error) {
 	failedAtFirst := failed
 	var lastOutput bytes.Buffer // only the first and the last run are shown
 	for runs := 1; failed && time.Now().Before(deadline); runs++ {
-		if !sleep.For(ctx, s.test.settle) { // also lets the check's last requests arrive
+		if !sleep.For(ctx, s.test.settle) || s.awaitLastRequests(ctx) != nil {
 			break
 		}
 		if name := s.chaos.consumedByCheck(); name != "" {

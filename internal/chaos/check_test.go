@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/testing/testnet"
 	"github.com/onceline/onceline/localstack"
 )
 
@@ -115,7 +116,7 @@ func hasConsumer(t *tally) bool {
 }
 
 func connect(t *testing.T, e localstack.Emulator) broker.Conn {
-	conn, err := broker.Open(t.Context(), e.URL())
+	conn, err := broker.Open(t.Context(), testnet.WithKey(e.URL()))
 	if err != nil {
 		t.Fatal(err)
 	}

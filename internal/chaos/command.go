@@ -16,14 +16,14 @@ import (
 	"time"
 )
 
-// exitTime is how long the killed processes of a group may take to close their output.
+// exitTime is how long a process outside a command's group may hold the output after the group has ended.
 const exitTime = 5 * time.Second
 
 // command is a shell command that runs in a process group of its own. Signals go to that
 // group, so they reach the shell's children and no other process.
 type command struct {
 	pid  int
-	done chan struct{} // closed when the shell has exited and its group has been killed
+	done chan struct{} // closed when the shell and the rest of its group have exited
 	err  error         // the exit status; valid after done is closed
 	// escaped means that a process outside the group still holds the output. It is valid after done is closed.
 	escaped bool
@@ -55,8 +55,7 @@ func startCommand(line string, env []string, output io.Writer) (*command, error)
 	go func() {
 		defer close(copied)
 		defer read.Close()
-		_, err := io.Copy(output, read) // lost output doesn't change the result
-		c.escaped = errors.Is(err, os.ErrDeadlineExceeded)
+		c.escaped = copyOutput(output, read)
 	}()
 	go func() {
 		defer close(c.done)
@@ -65,10 +64,25 @@ func startCommand(line string, env []string, output io.Writer) (*command, error)
 		signalGroup(c.pid, syscall.SIGKILL) // the children that the shell has left
 		c.ended = true
 		c.mu.Unlock()
+		for groupIsAlive(c.pid) { // a killed process keeps its sockets until it gets a CPU
+			time.Sleep(5 * time.Millisecond)
+		}
 		_ = read.SetReadDeadline(time.Now().Add(exitTime)) // a process that left the group may hold the pipe
 		<-copied
 	}()
 	return c, nil
+}
+
+// copyOutput copies from a pipe until its end or its read deadline. It reports whether a process
+// still holds the pipe then. The deadline doesn't prove that, because the copy may have been slow.
+func copyOutput(output io.Writer, pipe *os.File) (held bool) {
+	_, err := io.Copy(output, pipe) // lost output doesn't change the result
+	if !errors.Is(err, os.ErrDeadlineExceeded) {
+		return false
+	}
+	rest, ended := readBuffered(pipe)
+	_, _ = output.Write(rest)
+	return !ended
 }
 
 // signal signals the command's group, and reports whether the command was still running.

@@ -39,6 +39,9 @@ func (s *supervisor) awaitDrained(ctx context.Context) error {
 		case left.pending != "":
 			idle = 0
 			return left.pending, nil
+		case a.killed:
+			idle = 0
+			return "the service has not been restarted yet", nil
 		case left.unknown != "" && min(time.Since(lastDelivery), time.Since(a.lastAck)) < blindSettle:
 			idle = 0
 			return fmt.Sprintf("%s may have uncommitted messages; if that remains so, the check starts %v after the last delivery or ack", left.unknown, blindSettle), nil

@@ -20,6 +20,15 @@ var amqpRoles = map[string]func(*amqp.Channel) error{
 	"fan-out": func(ch *amqp.Channel) error { // without confirms
 		return errors.Join(ch.Publish("amq.fanout", "", false, false, amqp.Publishing{Body: []byte("order")}), ch.Close())
 	},
+	"publish-and-exit": func(ch *amqp.Channel) error { // without waiting for any response
+		_, err := ch.QueueDeclare("billing", true, false, false, false, nil)
+		return errors.Join(err, ch.Publish("", "billing", false, false, amqp.Publishing{}))
+	},
+	"take-and-exit": func(ch *amqp.Channel) error { // without waiting for the delivery
+		_, declareErr := ch.QueueDeclare("results", true, false, false, false, nil)
+		_, err := ch.Consume("results", "", true, false, false, false, nil)
+		return errors.Join(declareErr, err, ch.Publish("", "results", false, false, amqp.Publishing{}))
+	},
 	"no-retry": func(ch *amqp.Channel) error {
 		_, err := ch.QueueDeclare("billing", true, false, false, false, nil)
 		confirms := ch.NotifyPublish(make(chan amqp.Confirmation, 1))

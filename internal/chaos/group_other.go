@@ -15,3 +15,5 @@ func ownGroup(*exec.Cmd) error {
 }
 
 func signalGroup(int, syscall.Signal) {}
+
+func groupIsAlive(int) bool { return false }

@@ -27,6 +27,7 @@ func startTesting(t *testing.T, name string) (localstack.Emulator, *supervisor) 
 	c.paused.Store(true) // no scheduled events
 	sup := newSupervisor(c, Test{Output: t.Output()})
 	c.supervisor.Store(sup)
+	c.watchClients()
 	c.setTesting(true)
 	sup.setPublishing(true)
 	return stack.Emulator(name), sup

@@ -161,7 +161,8 @@ func (s *supervisor) runPublishCommand(ctx context.Context, startService func())
 		}
 		return "the publish command is still running", nil
 	})
-	if err = process.wait(ctx); err != nil {
+	// A command that expects no response can end before the broker has read its messages.
+	if err = cmp.Or(process.wait(ctx), s.awaitLastRequests(ctx)); err != nil {
 		return fmt.Errorf("the publish command: %w", err)
 	}
 	return nil

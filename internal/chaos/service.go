@@ -59,6 +59,7 @@ func (c *Chaos) Test(ctx context.Context, test Test) error {
 	test.settle = cmp.Or(test.settle, defaultSettle)
 	sup := newSupervisor(c, test)
 	c.supervisor.Store(sup)
+	c.watchClients()
 	c.setTesting(true)
 
 	ctx, stop := context.WithCancelCause(ctx)

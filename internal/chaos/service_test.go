@@ -23,6 +23,9 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/bubbletest"
+	"github.com/onceline/onceline/internal/sleep"
+	"github.com/onceline/onceline/internal/testing/testnet"
 	"github.com/onceline/onceline/localstack"
 )
 
@@ -62,7 +65,7 @@ func playRole(role string) error {
 	if err != nil {
 		return err
 	}
-	ordersEntity := broker.Entity{Topic: "orders", Subscription: "orders"}
+	ordersEntity := broker.Entity{Topic: "orders", Group: "orders"}
 	if strings.HasPrefix(os.Getenv("CHAOS_URL"), localstack.SQSName) && slices.Contains([]string{"publish", "publish-many", "durable", "memory", "forward", "forward-and-retry"}, role) {
 		ordersEntity.Lease = time.Second // for lost deliveries, which the tests with a single order don't reach
 	}
@@ -111,7 +114,7 @@ func playRole(role string) error {
 				skip, seen[d.ID] = seen[d.ID], true
 			case "marker-first":
 				if skip = os.Mkdir(os.Getenv("CHAOS_FILE")+d.ID, 0o700) != nil; !skip {
-					time.Sleep(10 * time.Second) // a kill ends this pause
+					time.Sleep(time.Hour) // a kill ends this pause
 				}
 			}
 			if !skip {
@@ -148,6 +151,12 @@ func (b *lockedBuffer) Write(p []byte) (int, error) {
 	return b.buffer.Write(p)
 }
 
+// roleEnv returns the environment that playRole needs.
+func roleEnv(t *testing.T, e localstack.Emulator) []string {
+	return []string{"SELF=" + os.Args[0], "CHAOS_URL=" + testnet.WithKey(e.URL()), "CHAOS_ADDRESS=" + e.Address(), "CHAOS_FILE=" + filepath.Join(t.TempDir(), "charges"),
+		"AWS_ACCESS_KEY_ID=local", "AWS_SECRET_ACCESS_KEY=local", "AWS_EC2_METADATA_DISABLED=true"}
+}
+
 // runTest runs a Test on a new broker. $SELF in a command is the test binary.
 func runTest(t *testing.T, name string, test Test) (Report, error) {
 	t.Helper()
@@ -163,8 +172,7 @@ func runTest(t *testing.T, name string, test Test) (Report, error) {
 	var output lockedBuffer
 	test.Output = io.MultiWriter(&output, cmp.Or(test.Output, io.Discard))
 	test.settle = cmp.Or(test.settle, time.Millisecond)
-	test.Env = []string{"SELF=" + os.Args[0], "CHAOS_URL=" + stack.Emulator(name).URL(), "CHAOS_ADDRESS=" + stack.Emulator(name).Address(), "CHAOS_FILE=" + filepath.Join(t.TempDir(), "charges"),
-		"AWS_ACCESS_KEY_ID=local", "AWS_SECRET_ACCESS_KEY=local", "AWS_EC2_METADATA_DISABLED=true"}
+	test.Env = roleEnv(t, stack.Emulator(name))
 	if test.Timeout == 0 {
 		test.Timeout = 5 * time.Minute
 	}
@@ -280,5 +288,63 @@ func TestSignalsReachOnlyTheCommandsGroup(t *testing.T) {
 	}
 	if err := errors.Join(input.Close(), bystander.Wait()); err != nil {
 		t.Errorf("another process ended with %v", err)
+	}
+}
+
+func TestCheckWaitsForTheRestartOfAKilledService(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		sup := newSupervisor(new(Chaos), Test{Output: io.Discard, settle: defaultSettle})
+		sup.current.killedBy = KillAfterAck
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if sup.awaitDrained(ctx) == nil {
+			t.Error("the check can start while the service is down")
+		}
+	})
+}
+
+func TestSlowOutputIsNotTakenForASurvivingProcess(t *testing.T) {
+	for _, survives := range []bool{false, true} {
+		read, write, err := os.Pipe()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer read.Close()
+		defer write.Close()
+		_, err = write.WriteString("last line")
+		if err = errors.Join(err, read.SetReadDeadline(time.Unix(1, 0))); err != nil {
+			t.Fatal(err)
+		}
+		if !survives {
+			write.Close()
+		}
+
+		var output strings.Builder
+		if held := copyOutput(&output, read); held != survives || output.String() != "last line" {
+			t.Errorf("held is %v, want %v; the output is %q", held, survives, &output)
+		}
+	}
+}
+
+func TestGroupIsAliveUntilItsProcessExits(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("needs Linux's /proc")
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	cmd := exec.Command("sleep", "600")
+	if err := errors.Join(ownGroup(cmd), cmd.Start()); err != nil {
+		t.Fatal(err)
+	}
+	defer cmd.Wait() // until then, the killed process is a zombie
+	if !groupIsAlive(cmd.Process.Pid) {
+		t.Error("a running process counts as exited")
+	}
+
+	signalGroup(cmd.Process.Pid, syscall.SIGKILL)
+	for groupIsAlive(cmd.Process.Pid) {
+		if !sleep.For(ctx, time.Millisecond) {
+			t.Fatal("a zombie counts as alive")
+		}
 	}
 }

@@ -55,6 +55,14 @@ func (s *supervisor) setPublishing(on bool) {
 	})
 }
 
+// watchClients prepares the emulators for supervisor.awaitLastRequests.
+func (c *Chaos) watchClients() {
+	c.changeSettings(func(s *chaoshook.Settings) {
+		s.OnServe = c.clients.noteServing
+		s.FinishSettles = true
+	})
+}
+
 // watchConsumers starts to record the entities and groups that clients use.
 func (c *Chaos) watchConsumers() {
 	for _, t := range c.brokers {

@@ -19,7 +19,8 @@ const (
 	// error. A start has failed if the service exits with an error without having received a
 	// message.
 	maxFailedStarts = 5
-	restartPause    = 200 * time.Millisecond
+	// restartPause limits the rate of restarts of a service that ends by itself.
+	restartPause = 200 * time.Millisecond
 	// stopGrace is the time between SIGTERM and SIGKILL at the end of a test.
 	stopGrace = 5 * time.Second
 )
@@ -76,6 +77,7 @@ func newSupervisor(c *Chaos, test Test) *supervisor {
 type activity struct {
 	deliveries int
 	lastAck    time.Time
+	killed     bool // the service was killed, and has not been started again
 	restarting bool // the service was killed, and has not requested messages since
 	busy       bool
 }
@@ -83,8 +85,8 @@ type activity struct {
 func (s *supervisor) activity() activity {
 	s.mu.Lock()
 	p := s.current
-	a := activity{deliveries: s.deliveries, lastAck: s.lastAck}
-	a.restarting = p.killedBy != "" || p.restarted && !p.received() && !s.chaos.subscribed.Load()
+	a := activity{deliveries: s.deliveries, lastAck: s.lastAck, killed: p.killedBy != ""}
+	a.restarting = a.killed || p.restarted && !p.received() && !s.chaos.subscribed.Load()
 	s.mu.Unlock()
 	a.busy = p.command != nil && busy(strconv.Itoa(p.pid))
 	return a
@@ -139,13 +141,17 @@ func (s *supervisor) run(ctx context.Context) error {
 		if failures == maxFailedStarts {
 			return fmt.Errorf("the service failed %d times in a row before it received a message: %w", failures, p.err)
 		}
+
+		// If the leases ended before the last ack is applied, a redelivery would hide a loss. A late
+		// request or delivery would also count as the next process's.
+		if s.awaitLastRequests(ctx) != nil {
+			return nil // ctx has ended
+		}
 		if !killed {
 			fmt.Fprintf(s.test.Output, "the service ended by itself (%s) and is restarted\n", exitStatus(p.err))
-		}
-		if !sleep.For(ctx, restartPause) {
-			return nil
-		}
-		if !killed {
+			if !sleep.For(ctx, restartPause) {
+				return nil
+			}
 			continue
 		}
 		s.leasesKept.Store(keepLeases)

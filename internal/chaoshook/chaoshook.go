@@ -4,6 +4,7 @@
 package chaoshook
 
 import (
+	"net"
 	"sync/atomic"
 	"time"
 )
@@ -39,6 +40,9 @@ type Settings struct {
 	// emulator then stores the copy that a retry would have stored.
 	CopyUnconfirmed bool
 
+	// FinishSettles applies a settle request that the emulator has read, even if its client
+	// disconnects meanwhile. SQS, NATS and Kafka could otherwise drop it.
+	FinishSettles bool
 	// SpareIdleSettles keeps faults away from the settle requests that ack no message, such as a
 	// NATS lease extension or a Kafka commit that advances no offset.
 	SpareIdleSettles bool
@@ -81,6 +85,10 @@ type Settings struct {
 	OnConsume func(name string)
 	// OnSettle is called for a NATS ack and a Kafka commit or ack, with the name that OnConsume got.
 	OnSettle func(name string)
+	// OnServe is called with each client's socket, and done when the emulator has closed it. An
+	// emulator that can still be working for the client then makes another call for that work,
+	// with any connection that has the socket's addresses.
+	OnServe func(client net.Conn) (done func())
 }
 
 var noSettings Settings
@@ -101,4 +109,12 @@ func (h *Hooks) NoteConsumer(name string) {
 	if f := h.Settings().OnConsume; f != nil {
 		f(name)
 	}
+}
+
+// NoteServing calls [Settings.OnServe] if it is set. The caller must call done once.
+func (h *Hooks) NoteServing(client net.Conn) (done func()) {
+	if f := h.Settings().OnServe; f != nil {
+		return f(client)
+	}
+	return func() {}
 }

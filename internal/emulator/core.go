@@ -92,8 +92,12 @@ func (e *Core) Open(ctx context.Context, dir string) error {
 // Listen opens one proxy per node. The proxies use consecutive ports starting
 // at port, or free ports if port is 0. On error it closes the emulator.
 func (e *Core) Listen(at proxy.Place, port, nodes int, dial func(node int, client net.Addr) (net.Conn, error), serve func(*proxy.Link)) error {
+	noteAndServe := func(l *proxy.Link) {
+		defer e.Faults.Hooks().NoteServing(l.Client)()
+		serve(l)
+	}
 	for n := range nodes {
-		p, err := at.NewProxy(port, func(client net.Addr) (net.Conn, error) { return dial(n, client) }, serve)
+		p, err := at.NewProxy(port, func(client net.Addr) (net.Conn, error) { return dial(n, client) }, noteAndServe)
 		if err != nil {
 			return errors.Join(err, e.Close(context.Background()))
 		}

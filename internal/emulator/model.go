@@ -62,7 +62,8 @@ func Serve(name string, build func() (Model, error), trace *proxy.Tracer, versio
 	if err != nil {
 		return nil, err
 	}
-	e := &Modelled{name: name, versions: versions, build: build, front: proxy.NewListener(), trace: trace}
+	e := &Modelled{name: name, versions: versions, build: build, trace: trace}
+	e.front = proxy.NewListener(e.noteServing)
 	ports := at.Ports
 	if len(ports) == 0 {
 		ports = []int{0}
@@ -79,6 +80,15 @@ func Serve(name string, build func() (Model, error), trace *proxy.Tracer, versio
 	}
 	e.run(m)
 	return e, nil
+}
+
+// noteServing reports a client's socket to chaoshook.Settings.OnServe.
+func (e *Modelled) noteServing(client net.Conn) (done func()) {
+	m := e.current.Load()
+	if m == nil { // the ports open before the first Model runs
+		return func() {}
+	}
+	return m.Faults().Hooks().NoteServing(client)
 }
 
 func (e *Modelled) run(m Model) {

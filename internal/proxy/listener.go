@@ -16,6 +16,8 @@ type Listener struct {
 	ready chan *listenerConn // accepted connections, waiting for the broker's Accept
 	wg    sync.WaitGroup
 
+	onAccept func(net.Conn) (onClose func())
+
 	mu        sync.Mutex
 	listeners []net.Listener
 	conns     map[*listenerConn]struct{}
@@ -24,10 +26,12 @@ type Listener struct {
 	closed    chan struct{}
 }
 
-// NewListener returns a paused Listener without ports.
-func NewListener() *Listener {
+// NewListener returns a paused Listener without ports. It calls onAccept with each client's
+// socket, and onClose when it closes that socket.
+func NewListener(onAccept func(net.Conn) (onClose func())) *Listener {
 	return &Listener{
-		ready: make(chan *listenerConn), conns: map[*listenerConn]struct{}{},
+		onAccept: onAccept,
+		ready:    make(chan *listenerConn), conns: map[*listenerConn]struct{}{},
 		up: make(chan struct{}), closed: make(chan struct{}),
 	}
 }
@@ -66,6 +70,7 @@ func (f *Listener) accept(l net.Listener) {
 			return
 		default:
 		}
+		fc.onClose = f.onAccept(c)
 		f.conns[fc] = struct{}{}
 		f.wg.Go(func() { f.handToBroker(fc) })
 		f.mu.Unlock()
@@ -188,6 +193,8 @@ type listenerConn struct {
 	taken bool // the broker has accepted it; guarded by front.mu
 	done  chan struct{}
 	once  sync.Once
+
+	onClose func()
 }
 
 // Read reads from the client. While the gate is closed, it blocks before it
@@ -215,6 +222,7 @@ func (c *listenerConn) Close() error {
 		c.front.mu.Lock()
 		delete(c.front.conns, c)
 		c.front.mu.Unlock()
+		c.onClose()
 	})
 	return c.Conn.Close()
 }

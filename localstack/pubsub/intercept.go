@@ -41,6 +41,7 @@ func classOf(method string) fault.Ops {
 // interceptUnary intercepts unary calls. It checks permissions and quotas, injects
 // faults and writes the trace.
 func (s *Server) interceptUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	defer s.noteServing(ctx)()
 	method := info.FullMethod[strings.LastIndexByte(info.FullMethod, '/')+1:]
 	if err := s.authorize(method, req); err != nil {
 		return nil, err
@@ -109,6 +110,7 @@ func (s *Server) interceptUnary(ctx context.Context, req any, info *grpc.UnarySe
 func (s *Server) interceptStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	const method = "StreamingPull"
 	ctx := ss.Context()
+	defer s.noteServing(ctx)()
 	first := new(pb.StreamingPullRequest)
 	if err := ss.RecvMsg(first); err != nil {
 		return err
@@ -194,13 +196,27 @@ func withholdResponse(ctx context.Context, cutToo bool) error {
 
 // closeConnection closes the connection that the call came on.
 func closeConnection(ctx context.Context) {
+	if c := connectionOf(ctx); c != nil {
+		_ = c.Close() // the transport notices, and ends the calls
+	}
+}
+
+// noteServing reports a call to chaoshook.Settings.OnServe, because a call can outlast its connection.
+func (s *Server) noteServing(ctx context.Context) (done func()) {
+	if c := connectionOf(ctx); c != nil {
+		return s.faults.Hooks().NoteServing(c)
+	}
+	return func() {}
+}
+
+// connectionOf returns the connection that the call came on, or nil.
+func connectionOf(ctx context.Context) *conn {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
-		return
+		return nil
 	}
-	if info, ok := p.AuthInfo.(peerInfo); ok {
-		_ = info.conn.Close() // the transport notices, and ends the calls
-	}
+	info, _ := p.AuthInfo.(peerInfo)
+	return info.conn
 }
 
 // waitForDelay waits for the fault's delay on the server's clock.

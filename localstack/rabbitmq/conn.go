@@ -84,6 +84,7 @@ func newConn(s *Server, nc net.Conn, head []byte) *conn {
 // serve reads until the connection ends, and returns after cleaning up.
 func (c *conn) serve() {
 	defer close(c.gone)
+	defer c.s.faults.Hooks().NoteServing(c.nc)()
 	c.s.mu.Lock()
 	refused := c.s.closed
 	if !refused {

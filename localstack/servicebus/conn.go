@@ -64,6 +64,7 @@ func newConn(s *Server, nc net.Conn, fr *amqp.FrameReader) *conn {
 
 // serve reads the connection to its end and returns when its writer has ended too.
 func (c *conn) serve() {
+	defer c.s.faults.Hooks().NoteServing(c.nc)()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

@@ -1,6 +1,9 @@
 package sqs
 
-import "strconv"
+import (
+	"context"
+	"strconv"
+)
 
 func itoa(n int) string { return strconv.Itoa(n) }
 
@@ -15,6 +18,9 @@ func (s *Server) apply(c *call, r *request, h host, b []byte) ([]byte, *apiError
 	case "ReceiveMessage":
 		return s.applyReceive(c, r, b)
 	case "DeleteMessage", "DeleteMessageBatch", "ChangeMessageVisibility", "ChangeMessageVisibilityBatch":
+		if s.faults.Hooks().Settings().FinishSettles {
+			c = &call{ctx: context.WithoutCancel(c.ctx), cut: c.cut}
+		}
 		return s.applySettle(c, r, b)
 	}
 	s.mu.Lock()

@@ -76,6 +76,8 @@ type kafkaLink struct {
 
 	hasFetchSession bool // the client has opened one on this link; used only by the request goroutine
 
+	lastSettle chan struct{} // closed when the latest settle request has its response, or nil; used only by the request goroutine
+
 	mu   sync.Mutex
 	open []openRequest // requests that await their response, oldest first
 
@@ -97,6 +99,7 @@ type openRequest struct {
 	refusedAcks  []sharePartition // partitions whose acks were replaced by releases
 	own          bool             // the proxy sent the request, so the client must not get the response
 	behind       []byte           // injected responses that must follow this one
+	answered     chan struct{}    // closed when the broker has responded; may be nil
 }
 
 func newKafkaLink(l *proxy.Link, front *Proxy) *kafkaLink {
@@ -112,9 +115,21 @@ func newKafkaLink(l *proxy.Link, front *Proxy) *kafkaLink {
 func Serve(l *proxy.Link, front *Proxy) {
 	k := newKafkaLink(l, front)
 	l.Both(
-		func() { proxy.Pump(l.Client, &k.toServer, k.handleRequest) },
+		func() { proxy.Pump(l.Client, &k.toServer, k.handleRequest); k.awaitLastSettle() },
 		func() { proxy.Pump(l.Server, &k.toClient, k.handleResponse); k.sendAuthError() },
 	)
+}
+
+// awaitLastSettle implements chaoshook.Settings.FinishSettles. It keeps the connection to the
+// broker open, because the broker drops the queued requests of a closed connection.
+func (k *kafkaLink) awaitLastSettle() {
+	if k.lastSettle == nil {
+		return
+	}
+	select {
+	case <-k.lastSettle:
+	case <-k.Done:
+	}
 }
 
 // sendAuthError sends an authentication error to a client whose password the emulator
@@ -218,6 +233,10 @@ func (k *kafkaLink) handleRequest(b []byte) (int, proxy.Action) {
 			return size, proxy.DropAndCut
 		}
 		return size, proxy.AfterDrop(i)
+	}
+	if k.Faults.Hooks().Settings().FinishSettles && fault.Settle.Covers(r.ops()) {
+		open.answered = make(chan struct{})
+		k.lastSettle = open.answered
 	}
 	if r.expectsResponse() {
 		k.addOpenRequest(open)
@@ -365,6 +384,9 @@ func (k *kafkaLink) handleResponse(b []byte) (int, proxy.Action) {
 	defer func() { <-k.answering }()
 	frame := b[:size]
 	open := k.takeOpenRequest(int32(binary.BigEndian.Uint32(frame[4:])))
+	if open.answered != nil {
+		close(open.answered)
+	}
 	if open.own {
 		k.toClient.Write(open.behind)
 		return size, proxy.Drop

@@ -56,8 +56,17 @@ func newLink(l *proxy.Link, faults *fault.Set, trace *proxy.Tracer) *natsLink {
 // into them. It returns when the connections have ended.
 func Serve(l *proxy.Link, faults *fault.Set, trace *proxy.Tracer) {
 	n := newLink(l, faults, trace)
+	finishes := faults.Hooks().Settings().FinishSettles
+	if finishes {
+		n.toClient.Conn = discardingConn{l.Client}
+	}
 	l.Both(
-		func() { proxy.Pump(l.Client, &n.toServer, n.requestStep()) },
+		func() {
+			proxy.Pump(l.Client, &n.toServer, n.requestStep())
+			if finishes {
+				n.finishRequests()
+			}
+		},
 		func() { proxy.Pump(l.Server, &n.toClient, natsStep(n.responseAction)) },
 	)
 }

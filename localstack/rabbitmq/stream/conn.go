@@ -97,6 +97,7 @@ func (c *conn) wake() {
 func (c *conn) run() {
 	defer c.server.work.Done()
 	defer close(c.done)
+	defer c.server.faults.Hooks().NoteServing(c.nc)()
 	c.heard.Store(time.Now().UnixNano())
 	var writer sync.WaitGroup
 	writer.Go(c.writeLoop)
