@@ -72,12 +72,15 @@ func (b Binding) Encode(e Event) (broker.Message, error) {
 // Decode returns the event in m, in either mode. It accepts the prefix of every binding,
 // in any case, because a bridge keeps the source's headers. The error is [ErrNoEvent],
 // ErrInvalid for a malformed event, or ErrUnsupported.
+//
+// A service may repeat the plain value of the header ce-NAME in ce_NAME. If the two disagree, a
+// forwarder has changed the attribute, and Decode ignores ce_NAME, unless m has ce_specversion.
 func (b Binding) Decode(m *broker.Message) (Event, error) { return b.decode(m) }
 
 // decode doesn't unquote the attributes that keepQuoted names.
 func (b Binding) decode(m *broker.Message, keepQuoted ...string) (Event, error) {
 	all, contentType := map[string]any{}, ""
-	for _, h := range m.Headers {
+	for _, h := range withoutStaleCopies(m.Headers) {
 		key := strings.ToLower(h.Key)
 		if key == broker.HeaderContentType {
 			contentType = h.Value
@@ -105,6 +108,27 @@ func (b Binding) decode(m *broker.Message, keepQuoted ...string) (Event, error) 
 		all["datacontenttype"] = contentType
 	}
 	return eventOf(all, m.Body)
+}
+
+// withoutStaleCopies returns the headers without each ce_NAME that no longer has the value of ce-NAME.
+// It doesn't change its argument.
+func withoutStaleCopies(headers broker.Headers) broker.Headers {
+	mayBeCopy := func(h broker.Header) bool { return len(h.Key) > 3 && strings.EqualFold(h.Key[:3], "ce_") }
+	marksKafkaBinding := func(h broker.Header) bool { return strings.EqualFold(h.Key, "ce_specversion") }
+	if !slices.ContainsFunc(headers, mayBeCopy) || slices.ContainsFunc(headers, marksKafkaBinding) {
+		return headers
+	}
+
+	originals := map[string]string{} // by the key of their copy
+	for _, h := range headers {
+		if name, ok := strings.CutPrefix(strings.ToLower(h.Key), "ce-"); ok {
+			originals["ce_"+name] = h.Value
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(headers), func(h broker.Header) bool {
+		original, isCopy := originals[strings.ToLower(h.Key)]
+		return isCopy && h.Value != original && h.Value != percentDecode(unquote(original))
+	})
 }
 
 // amqpTime returns a time of the AMQP binding as RFC 3339. The SDK for Python writes a number of

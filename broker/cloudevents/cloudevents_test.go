@@ -145,3 +145,23 @@ func TestEncodeRefusesInvalidEvents(t *testing.T) {
 		}
 	}
 }
+
+func TestPlainCopyCountsOnlyWhileItMatchesItsAttribute(t *testing.T) {
+	for name, c := range map[string]struct{ versionKey, original, plain, want string }{
+		"encoded for NATS":  {"ce-specversion", "a%20b", "a b", "a b"},
+		"quoted for NATS":   {"ce-specversion", `"a b"`, "a b", "a b"},
+		"not encoded":       {"ce-specversion", "a%20b", "a%20b", "a%20b"},
+		"changed":           {"ce-specversion", "part", "a b", "part"},
+		"the Kafka binding": {"ce_specversion", "part", "a b", "a b"},
+	} {
+		m := broker.Message{Headers: broker.Headers{
+			{Key: c.versionKey, Value: "1.0"}, {Key: "ce-source", Value: "/shop"}, {Key: "ce-type", Value: "placed"},
+			{Key: "Ce-Id", Value: c.original}, {Key: "Ce_id", Value: c.plain},
+		}}
+		for _, binding := range []cloudevents.Binding{cloudevents.NATS, cloudevents.PubSub} {
+			if e, err := binding.Decode(&m); err != nil || e.ID != c.want || binding.ID(&m) != e.MessageID() {
+				t.Errorf("%s, binding %d: got the ID %q, the dedup ID %q and %v", name, binding, e.ID, binding.ID(&m), err)
+			}
+		}
+	}
+}
