@@ -26,9 +26,10 @@ func (f *Format) WithPlainCopies(headers broker.Headers) broker.Headers {
 	}
 
 	all := slices.Clip(headers)
+	copies := indexAttributes(headers, plainCopyPrefix)
 	for _, h := range headers {
 		name := attributeOf(h)
-		if !hasPrefix(h, attributePrefix) || indexOfHeader(headers, plainCopyPrefix+name) >= 0 {
+		if _, hasCopy := copies[name]; hasCopy || !hasPrefix(h, attributePrefix) {
 			continue
 		}
 		decoded := decodedByNATS(h.Value)
@@ -52,21 +53,39 @@ func withOneHeaderPerAttribute(m *broker.Message) *broker.Message {
 		return m
 	}
 
-	resolved := *m
-	resolved.Headers = slices.Clone(m.Headers)
-	for _, h := range m.Headers {
-		i := indexOfHeader(resolved.Headers, attributePrefix+attributeOf(h))
-		if !isCopy(h) || i < 0 {
+	originals := indexAttributes(m.Headers, attributePrefix)
+	isOmitted := make([]bool, len(m.Headers))
+	for i, h := range m.Headers {
+		original, hasOriginal := originals[attributeOf(h)]
+		if !isCopy(h) || !hasOriginal {
 			continue
 		}
-
-		original := resolved.Headers[i].Value
-		if h.Value != original && h.Value != decodedByNATS(original) {
-			i = indexOfHeader(resolved.Headers, h.Key)
+		if value := m.Headers[original].Value; h.Value == value || h.Value == decodedByNATS(value) {
+			isOmitted[original] = true
+		} else {
+			isOmitted[i] = true
 		}
-		resolved.Headers = slices.Delete(resolved.Headers, i, i+1)
+	}
+
+	resolved := *m
+	resolved.Headers = make(broker.Headers, 0, len(m.Headers))
+	for i, h := range m.Headers {
+		if !isOmitted[i] {
+			resolved.Headers = append(resolved.Headers, h)
+		}
 	}
 	return &resolved
+}
+
+// indexAttributes returns the index of each attribute's first header with a prefix.
+func indexAttributes(headers broker.Headers, prefix string) map[string]int {
+	indexes := map[string]int{}
+	for i, h := range slices.Backward(headers) {
+		if hasPrefix(h, prefix) {
+			indexes[attributeOf(h)] = i
+		}
+	}
+	return indexes
 }
 
 // mayHavePlainCopies reports whether the headers are those of a CloudEvent in the binary mode of a
