@@ -35,7 +35,8 @@ type Config struct {
 	// event IDs are remembered. Set Store.NoMigrate if your own tool creates the tables.
 	//
 	// If Store.Window is at least the default, and no process has used the database for over four
-	// days, that downtime doesn't count towards the window. This keeps an ID for at most 30 days.
+	// days, that downtime doesn't count towards the window. This keeps an ID for at most 30 days
+	// after its last copy.
 	Store dedup.OpenOptions
 
 	// Broker is the broker's URL; see [broker.Open].

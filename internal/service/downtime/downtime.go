@@ -53,9 +53,6 @@ func (g *Guard) Window() time.Duration {
 	return max(g.table.DB.Window(), time.Duration(g.extended.Load())*time.Second)
 }
 
-// IsExtended reports whether the markers are still kept for longer because of a downtime.
-func (g *Guard) IsExtended() bool { return g.extended.Load() > 0 }
-
 // Record extends the windows if a downtime has just ended. It does nothing if the table is missing or
 // denied, about which the store warns.
 func (g *Guard) Record(ctx context.Context) error {

@@ -19,8 +19,8 @@ func (m markers) Expire(ctx context.Context) (int64, error) {
 	return m.guard.table.DB.Expire(ctx)
 }
 
-// FinishedRows returns the maintenance of the table of failed messages. It keeps the finished rows
-// while a window is extended. A deleted event whose marker outlived its row would seem to be done.
+// FinishedRows returns the maintenance of the table of failed messages. A downtime extends the finished
+// rows as much as the markers. A deleted event whose marker outlived its row would seem to be done.
 func (g *Guard) FinishedRows(t *failed.Table) dedup.Expirer { return finishedRows{g, t} }
 
 type finishedRows struct {
@@ -32,8 +32,5 @@ func (f finishedRows) Expire(ctx context.Context) (int64, error) {
 	if err := f.guard.Record(ctx); err != nil {
 		return 0, err
 	}
-	if f.guard.IsExtended() {
-		return 0, f.table.ReleaseOrphanedHolds(ctx)
-	}
-	return f.table.Expire(ctx)
+	return f.table.Expire(ctx, f.guard.Window()-f.guard.table.DB.Window())
 }

@@ -314,9 +314,10 @@ func (t *Table) Delete(ctx context.Context, f Filter, progress func(done int)) (
 
 // deletedLifetime returns how long a deleted message's row is kept. If the row expired before the
 // inbox's marker, the message would seem to be done. Markers expire by the longest window in use.
+// The windows with a negative ID are left out, because [Table.Expire] adds the extension for a downtime.
 func (t *Table) deletedLifetime(ctx context.Context) (time.Duration, error) {
 	var seconds int64
-	_, err := t.store.Table("onceline_window").QueryRow(ctx, t.db.SQL, []any{&seconds}, "SELECT coalesce(max(seconds), 0) FROM {table}")
+	_, err := t.store.Table("onceline_window").QueryRow(ctx, t.db.SQL, []any{&seconds}, "SELECT coalesce(max(seconds), 0) FROM {table} WHERE id >= 0")
 	if err != nil && !t.store.IsDenied(err) && !t.store.IsMissing(err) { // an operator's role may lack that table
 		return 0, fmt.Errorf("read the inbox's windows: %w", err)
 	}

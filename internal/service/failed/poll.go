@@ -125,9 +125,9 @@ func (t *Table) FinishApplied(ctx context.Context) error {
 	}
 }
 
-// Expire deletes the finished rows that are older than the inbox's window, and the holds that have
-// no dead letter. It implements [dedup.Expirer].
-func (t *Table) Expire(ctx context.Context) (total int64, err error) {
+// Expire deletes the finished rows that are older than the inbox's window plus extension, and the holds
+// that have no dead letter.
+func (t *Table) Expire(ctx context.Context, extension time.Duration) (total int64, err error) {
 	if err := t.ReleaseOrphanedHolds(ctx); err != nil {
 		return 0, err
 	}
@@ -137,7 +137,7 @@ func (t *Table) Expire(ctx context.Context) (total int64, err error) {
 		var expired []dedup.Marker
 		b := t.build()
 		query := "SELECT marker, due FROM " + t.by(dueIndex) + " WHERE " + sqlNoConsumer + " AND " + sqlFinished +
-			" AND due >= " + b.number(floor) + " AND due <= {now} ORDER BY due LIMIT " + b.number(batchSize)
+			" AND due >= " + b.number(floor) + " AND due <= " + b.after(-extension) + " ORDER BY due LIMIT " + b.number(batchSize)
 		err := t.read(ctx, b.query(query, []any{markerColumn{&m}, &floor}, func() { expired = append(expired, m) }))
 		if err != nil || len(expired) == 0 {
 			return total, err

@@ -53,7 +53,7 @@ func (m *model) deleteWithoutHolds(events []*event) {
 			m.check(err)
 		}
 	}
-	_, err = m.table.Expire(m.ctx)
+	_, err = m.table.Expire(m.ctx, 0)
 	m.check(err)
 }
 

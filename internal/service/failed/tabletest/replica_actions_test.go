@@ -298,7 +298,7 @@ func (m *model) maintain() {
 	m.logf("the maintenance runs")
 	m.check(m.table.FinishApplied(m.ctx))
 	m.forgetApplied()
-	_, err := m.table.Expire(m.ctx)
+	_, err := m.table.Expire(m.ctx, 0)
 	m.check(err)
 }
 
