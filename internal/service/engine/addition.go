@@ -16,7 +16,7 @@ type addition struct {
 	inbox dedup.Result
 }
 
-func (a *addition) size() int { return len(a.Row.Body) }
+func (a *addition) size() int { return a.Size() }
 
 func (g *Group) add(request failed.Addition) *addition {
 	a := &addition{Addition: request}

@@ -24,6 +24,15 @@ type Addition struct {
 	leasedAt  time.Time
 }
 
+// Size returns the maximum number of bytes with which the message and its error are stored.
+func (a *Addition) Size() int {
+	size := len(a.Row.ID) + len(a.Row.Key) + len(a.Row.Body) + a.Result.size()
+	for _, h := range a.Row.Headers {
+		size += 3*(len(h.Key)+len(h.Value)) + len("=&") // an escaped byte has three characters
+	}
+	return size
+}
+
 // Placement describes how a message was stored.
 type Placement int
 
@@ -61,15 +70,14 @@ func (t *Table) AddAll(ctx context.Context, tx *sql.Tx, additions []*Addition) e
 	size := 0
 	for i, a := range additions {
 		rows[i] = a.Row
-		size += len(a.Row.Body)
+		size += a.Size()
 	}
-	idle := idleTimeout + time.Duration(size>>20)*time.Second // PostgreSQL counts the upload as idle time
 
 	session := t.store.Session(tx)
 	keys := keysOf(rows)
 	stored, frontRows := map[dedup.Marker]head{}, map[int64]head{}
 	lookups := append(t.oldestOfKeys(keys, sqlFront, frontRows), t.findRows(markersOf(rows), "", stored))
-	if err := session.Run(ctx, append(t.lockKeys(keys, idle), lookups...)...); err != nil {
+	if err := session.Run(ctx, append(t.lockKeys(keys, idleTimeoutFor(size)), lookups...)...); err != nil {
 		return err
 	}
 

@@ -70,6 +70,14 @@ type Turn struct {
 	MayIsolate bool
 }
 
+// size returns the approximate number of bytes in the steps' results.
+func (t Turn) size() (size int) {
+	for _, s := range t.Steps {
+		size += s.Result.size()
+	}
+	return size
+}
+
 // Never is the wait for a row that doesn't exist.
 const Never time.Duration = 1<<63 - 1
 
@@ -77,8 +85,9 @@ const Never time.Duration = 1<<63 - 1
 // on the number of steps. It returns the time until the first row that it knows to be due next.
 // If a step has [WantDue], that covers all of the consumer's rows that are due within two seconds.
 //
-// With [dedup.ErrCommitUnknown], the steps' results may or may not be committed. After any other
-// error they are zero.
+// With [dedup.ErrCommitUnknown], the steps' results may or may not be committed. If only the read of
+// large messages fails, they are committed. In both cases a leased row may lack its message. After any
+// other error the results are zero.
 func (t *Table) Advance(ctx context.Context, turn Turn) (nextDue time.Duration, err error) {
 	clearResults := func() {
 		for _, s := range turn.Steps {
@@ -89,10 +98,11 @@ func (t *Table) Advance(ctx context.Context, turn Turn) (nextDue time.Duration, 
 	}
 
 	var a *advance
-	err = t.transactOwn(ctx, idleTimeout, func(tx *sql.Tx) error {
+	idle := idleTimeoutFor(turn.size())
+	err = t.transactOwn(ctx, idle, func(tx *sql.Tx) error {
 		clearResults()
 		a = &advance{t: t, Turn: turn, session: t.store.Session(tx), floors: t.currentFloors(), nextDue: Never, leased: map[dedup.Marker]*Row{}}
-		if err := a.read(ctx); err != nil {
+		if err := a.read(ctx, idle); err != nil {
 			return err
 		}
 		a.endAttempts()
@@ -106,7 +116,7 @@ func (t *Table) Advance(ctx context.Context, turn Turn) (nextDue time.Duration, 
 		}
 		return Never, err
 	}
-	return a.nextDue, nil
+	return a.nextDue, a.readLargeMessages(ctx)
 }
 
 // advance is the state of one transaction of [Table.Advance].
@@ -129,11 +139,13 @@ type advance struct {
 	holds             []newRow
 	successors        []head // blocked rows that become scheduled, unless they are leased
 	leased            map[dedup.Marker]*Row
+	token             int64 // the token of the leased rows
 
+	unread  map[dedup.Marker]*Row // the leased rows that lack their message
 	nextDue time.Duration
 }
 
-func (a *advance) read(ctx context.Context) error {
+func (a *advance) read(ctx context.Context, idle time.Duration) error {
 	t := a.t
 	var ended []*Row
 	var named []dedup.Marker
@@ -157,7 +169,7 @@ func (a *advance) read(ctx context.Context) error {
 	a.wantsDue = wanted > 0
 	keys := keysOf(ended)
 	lowestSeqs := map[int64]int64{}
-	statements := append(t.lockKeys(keys, idleTimeout), a.oldestRows(keys, lowestSeqs)...)
+	statements := append(t.lockKeys(keys, idle), a.oldestRows(keys, lowestSeqs)...)
 	if len(named) > 0 {
 		statements = append(statements, t.lockRows(named, a.locked))
 	}
@@ -300,7 +312,7 @@ func (a *advance) lease(s *Step, h head) {
 	s.Next = r
 }
 
-// writes returns the statements that apply the changes, and read the leased messages.
+// writes returns the statements that apply the changes, and read the small leased messages.
 func (a *advance) writes() (statements []sqlstore.Statement) {
 	t := a.t
 	if len(a.finished) > 0 {
@@ -340,25 +352,18 @@ func (a *advance) leaseStatements() (statements []sqlstore.Statement) {
 		return nil
 	}
 	t := a.t
-	token := rand.Int64()
-	var all []dedup.Marker
+	a.token = rand.Int64()
 	byLease := map[time.Duration][]dedup.Marker{}
 	for marker, r := range a.leased {
-		r.token = token
+		r.token = a.token
 		r.Lease = limitDelay(a.Lease(r))
 		byLease[r.Lease] = append(byLease[r.Lease], marker)
-		all = append(all, marker)
 	}
 
 	for lease, markers := range byLease {
 		b := t.build()
 		statements = append(statements, b.statement("UPDATE "+t.by(markerIndex)+" SET "+sqlFront+", due = "+b.after(lease)+
-			", token = "+b.number(token)+", starts = starts + 1 WHERE marker "+b.inMarkers(markers)))
+			", token = "+b.number(a.token)+", starts = starts + 1 WHERE marker "+b.inMarkers(markers)))
 	}
-
-	var marker dedup.Marker
-	var m storedMessage
-	b := t.build()
-	return append(statements, b.query("SELECT marker, "+messageColumns+" FROM "+t.by(markerIndex)+" WHERE marker "+b.inMarkers(all),
-		append([]any{markerColumn{&marker}}, m.fields()...), func() { a.leased[marker].Message = m.message() }))
+	return append(statements, a.smallMessages())
 }

@@ -20,6 +20,9 @@ type head struct {
 
 const headColumns = "marker, coalesce(key_hash, 0) AS key_hash, seq, attempts, " + encodingColumns
 
+// headSize is the typical number of bytes with which a server sends a head.
+const headSize = 128
+
 // heads returns a statement that passes the rows of a query for [headColumns] to visit.
 func (b *builder) heads(query string, visit func(head)) sqlstore.Statement {
 	var h head

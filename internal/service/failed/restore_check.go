@@ -273,7 +273,7 @@ func (c *KeyCheck) leaveOutOtherProducers(ctx context.Context, keptSince time.Ti
 // finishKeys plans and applies the changes of some keys, in one transaction.
 func (c *KeyCheck) finishKeys(ctx context.Context, keys []int64, holdKey bool) (p checkPlan, err error) {
 	t := c.t
-	idle := idleTimeout + time.Duration(len(c.rows)/maxCheckedRows)*100*time.Millisecond // planning a long queue takes time
+	idle := idleTimeoutFor(len(c.rows) * headSize)
 	err = t.withKeysLockedFor(ctx, keys, idle, func(session sqlstore.Session) error {
 		queues, err := t.lockQueues(ctx, session, keys)
 		if err != nil {

@@ -114,6 +114,15 @@ const (
 	maxError  = 8 << 10
 )
 
+// size returns the approximate number of bytes in the result's stored texts.
+func (r Result) size() int {
+	if r.Err == nil {
+		return 0
+	}
+	length := len(fmt.Sprint(r.Err))
+	return min(length, maxError) + min(length, maxReason)
+}
+
 // describe returns the text of an error, and the reason by which dead letters are grouped.
 func describe(err error) (reason, text string) {
 	if err == nil {

@@ -14,6 +14,16 @@ import (
 // shorter than the time that a lease allows for recording a result.
 const idleTimeout = 3 * time.Second
 
+// slowestLink is the speed that the idle timeout allows for, in bytes of content a second. Hexadecimal
+// text doubles the bytes on the wire.
+const slowestLink = 32 << 10
+
+// idleTimeoutFor returns the idle timeout of a transaction that transfers size bytes. PostgreSQL counts
+// an upload as idle time. Every server counts a download, once the result is in the network's buffers.
+func idleTimeoutFor(size int) time.Duration {
+	return idleTimeout + time.Duration(size/slowestLink)*time.Second
+}
+
 // Transact runs f in a transaction of the store, and retries after a deadlock or a lock timeout.
 func (t *Table) Transact(ctx context.Context, f func(tx *sql.Tx) error) error {
 	return t.store.Transact(ctx, f)
