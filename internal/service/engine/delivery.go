@@ -32,6 +32,12 @@ var errNoID = errors.New("the message has no ID, so its copies can't be detected
 // HandleDelivery is the handler for [broker.Consume], with [Group.Deliveries] as its number of
 // workers. It returns an error only if the message was neither applied nor stored.
 func (g *Group) HandleDelivery(ctx context.Context, d *broker.Delivery) error {
+	err := g.applyOrStore(ctx, d)
+	g.observeStoring(ctx, d.ID, err)
+	return err
+}
+
+func (g *Group) applyOrStore(ctx context.Context, d *broker.Delivery) error {
 	if d.ID == "" {
 		return g.storeDeadLetter(ctx, d.Message, failed.Result{Err: errNoID})
 	}
@@ -211,7 +217,9 @@ func (g *Group) leaveInBroker(ctx context.Context, err error) error {
 func (g *Group) CollectDeadLetter(ctx context.Context, d *broker.Delivery) error {
 	attempts, _ := strconv.ParseInt(d.Headers.Get(driver.HeaderAttempts), 10, 32) // zero if the broker doesn't record them
 	reason := cmp.Or(d.Headers.Get(driver.HeaderReason), "no reason is recorded")
-	return g.storeDeadLetter(ctx, d.Message, failed.Result{Err: errors.New(brokerDeadLetterPrefix + reason), Attempts: int(attempts)})
+	err := g.storeDeadLetter(ctx, d.Message, failed.Result{Err: errors.New(brokerDeadLetterPrefix + reason), Attempts: int(attempts)})
+	g.observeStoring(ctx, d.ID, err)
+	return err
 }
 
 func (g *Group) storeDeadLetter(ctx context.Context, m broker.Message, result failed.Result) error {

@@ -88,6 +88,7 @@ type Group struct {
 	attemptTime movingMean   // of successful attempts
 	tableTime   movingMean   // of the table's transactions
 	progress    progress
+	unstored    unstoredEvents
 	idCheck     *dedup.IDCheck
 	// These limit the warnings about suspect IDs and about late events.
 	idWarnings, lateWarnings warning.Reminder

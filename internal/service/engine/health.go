@@ -30,10 +30,14 @@ func (p *progress) observe(hasDueEvents bool) {
 func (p *progress) attemptEnded() { p.observe(false) }
 
 // Stall returns an error if the group has stored events that are due, but has ended no attempt for a
-// minute beyond its timeout. The consumer's own health covers the deliveries that wait.
+// minute beyond its timeout, or if it has failed to store an event for a minute. The consumer's own
+// health covers the deliveries that wait.
 func (g *Group) Stall() error {
 	if _, err := g.rate.state(); err != nil {
 		return fmt.Errorf("%s runs no handler, because the function of RateLimit fails: %w", g.Consumer, err)
+	}
+	if err := g.unstored.check(); err != nil {
+		return fmt.Errorf("%s %w", g.Consumer, err)
 	}
 
 	g.progress.mu.Lock()

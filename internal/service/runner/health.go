@@ -41,7 +41,7 @@ func (r *Runner) CheckSubscribed(declared plan.Topics) error {
 	return fmt.Errorf("not subscribed: %s", strings.Join(names, ", "))
 }
 
-// CheckProgress returns an error if a group has due events, but ends no attempt.
+// CheckProgress returns an error if a group has due events but ends no attempt, or can't store an event.
 func (r *Runner) CheckProgress() error {
 	var stalls []string
 	for _, g := range r.groups {
