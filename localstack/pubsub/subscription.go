@@ -47,8 +47,7 @@ func (s *Server) CreateSubscription(_ context.Context, r *pb.Subscription) (*pb.
 	if err != nil {
 		return nil, invalid("The filter can't be parsed: %v", err)
 	}
-	s.expireAllLocked()
-	if s.subs[r.Name] != nil {
+	if old := s.subs[r.Name]; old != nil && !old.expireLocked() {
 		return nil, status.Error(codes.AlreadyExists, "Subscription already exists")
 	}
 	t := s.topics[r.Topic]
