@@ -1,10 +1,10 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 
@@ -40,7 +40,7 @@ checked, or a skipped kind resembles a checked one.`,
   onceline check --json - < history.json | jq '.anomalies[].id'`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.run(args[0], cmd.InOrStdin(), cmd.OutOrStdout())
+			return c.run(cmd.Context(), args[0], cmd.InOrStdin(), cmd.OutOrStdout())
 		},
 	}
 	cmd.Flags().BoolVar(&c.options.Drained, "drained", false, "consumers had received everything when the history ended")
@@ -64,7 +64,7 @@ type checkFlags struct {
 	most    int
 }
 
-func (c *checkFlags) run(path string, in io.Reader, out io.Writer) error {
+func (c *checkFlags) run(ctx context.Context, path string, in io.Reader, out io.Writer) error {
 	for _, k := range c.ignore {
 		if !slices.Contains(history.Kinds(), history.Kind(k)) {
 			return fmt.Errorf("--ignore %s: %w: there is no such kind; the kinds are %s", k, broker.ErrInvalid, cli.Join(history.Kinds()))
@@ -77,7 +77,7 @@ func (c *checkFlags) run(path string, in io.Reader, out io.Writer) error {
 		return errors.New("check: --time-unit must be s, ms, us or ns")
 	}
 	if path != "-" {
-		f, err := os.Open(path)
+		f, err := cli.OpenFile(ctx, path)
 		if err != nil {
 			return cli.Failed(err)
 		}
@@ -86,7 +86,7 @@ func (c *checkFlags) run(path string, in io.Reader, out io.Writer) error {
 	} else {
 		path = "standard input"
 	}
-	r, err := c.check(in)
+	r, err := cli.Await(ctx, func() (history.Result, error) { return c.check(in) })
 	if errors.Is(err, errNoFinding) {
 		return fmt.Errorf("--finding: %s: %w", path, err)
 	}

@@ -58,7 +58,7 @@ Exit codes: 0 the comparison was printed; 1 TO fails a --require; 2 a wrong comm
 	return cmd
 }
 
-func (f *diffFlags) run(_ context.Context, stdout, stderr io.Writer, from, to string) error {
+func (f *diffFlags) run(ctx context.Context, stdout, stderr io.Writer, from, to string) error {
 	show, ok := map[string]func(io.Writer, []diff.Swap) error{"text": diff.WriteText, "markdown": diff.WriteMarkdown, "json": func(w io.Writer, s []diff.Swap) error { return cli.WriteJSON(w, s) }}[f.format]
 	if !ok {
 		return fmt.Errorf("--format %q: want text, markdown or json", f.format)
@@ -67,7 +67,7 @@ func (f *diffFlags) run(_ context.Context, stdout, stderr io.Writer, from, to st
 	if err != nil {
 		return err
 	}
-	swaps, err := diff.Compare(from, to, required, stderr)
+	swaps, err := cli.Await(ctx, func() ([]diff.Swap, error) { return diff.Compare(from, to, required, stderr) })
 	if err != nil {
 		return err
 	}

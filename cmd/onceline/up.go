@@ -115,7 +115,7 @@ func (f *upFlags) run(ctx context.Context, names []string, stdout, stderr io.Wri
 	if err != nil {
 		return err
 	}
-	config, err := configfile.Load(f.configs...)
+	config, err := cli.Await(ctx, func() (*configfile.Config, error) { return configfile.Load(f.configs...) })
 	if err != nil {
 		return err
 	}

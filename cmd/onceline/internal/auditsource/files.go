@@ -69,7 +69,7 @@ func (s *Sources) load(ctx context.Context, flag, source string, t *audit.Table)
 	if err := s.openTemporary(); err != nil {
 		return cli.Failed(err)
 	}
-	in, done, err := s.openFile(path)
+	in, done, err := s.openFile(ctx, path)
 	if err != nil {
 		return cli.Failed(fmt.Errorf("--%s: %w", flag, err))
 	}
@@ -92,14 +92,14 @@ func (s *Sources) load(ctx context.Context, flag, source string, t *audit.Table)
 // openFile opens a file or standard input. If --effects and --sent name the same
 // pipe, it can be read only once. The first call then saves a copy, which the
 // second call opens.
-func (s *Sources) openFile(path string) (in io.Reader, done func(), err error) {
+func (s *Sources) openFile(ctx context.Context, path string) (in io.Reader, done func(), err error) {
 	saved := filepath.Join(s.dir, "pipe")
 	if s.saved {
 		path = saved
 	}
 	in, done = s.stdin, func() {}
 	if path != "-" {
-		f, err := os.Open(path)
+		f, err := cli.OpenFile(ctx, path)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -108,6 +108,7 @@ func (s *Sources) openFile(path string) (in io.Reader, done func(), err error) {
 			return in, done, nil
 		}
 	}
+	in = cli.InterruptibleReader(ctx, in)
 	if !s.sameFile {
 		return in, done, nil
 	}

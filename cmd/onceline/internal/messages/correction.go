@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 
 	"github.com/onceline/onceline/broker"
@@ -29,7 +28,7 @@ type Correction struct {
 // It returns when ctx ends, even if the read is blocked.
 func ReadCorrection(ctx context.Context, path, encoding string, stdin io.Reader) (Correction, error) {
 	if path != "-" {
-		file, err := os.Open(path)
+		file, err := cli.OpenFile(ctx, path)
 		if err != nil {
 			return Correction{}, err
 		}
@@ -37,15 +36,10 @@ func ReadCorrection(ctx context.Context, path, encoding string, stdin io.Reader)
 		stdin = file
 	}
 
-	var c Correction
-	done := make(chan error, 1)
-	go func() { done <- c.read(stdin, encoding) }()
-	select {
-	case err := <-done:
+	return cli.Await(ctx, func() (c Correction, err error) {
+		err = c.read(stdin, encoding)
 		return c, err
-	case <-ctx.Done():
-		return Correction{}, ctx.Err()
-	}
+	})
 }
 
 func (c *Correction) read(r io.Reader, encoding string) error {

@@ -1,6 +1,7 @@
 package verify
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -31,19 +32,19 @@ const (
 
 // readBaseline reads the report of --baseline. It must have findings for every target of ts.
 // addsFaults is true if this run has --faults and the baseline's run did not.
-func (f *Options) readBaseline(ts []conformance.Target, stderr io.Writer) (_ baseline, addsFaults bool, _ error) {
+func (f *Options) readBaseline(ctx context.Context, ts []conformance.Target, stderr io.Writer) (_ baseline, addsFaults bool, _ error) {
 	switch {
 	case f.Baseline == "":
 		return nil, false, nil
 	case len(f.URLs) == 0:
 		return nil, false, errors.New("--baseline needs --target: give both")
 	}
-	file, err := os.Open(f.Baseline)
+	file, err := cli.OpenFile(ctx, f.Baseline)
 	if err != nil {
 		return nil, false, cli.Failed(fmt.Errorf("--baseline: %w", err))
 	}
 	defer file.Close()
-	r, err := report.ReadJSON(file)
+	r, err := report.ReadJSON(cli.InterruptibleReader(ctx, file))
 	if err != nil {
 		return nil, false, cli.Failed(fmt.Errorf("--baseline %s: want the report.json of an earlier run: %w", f.Baseline, err))
 	}

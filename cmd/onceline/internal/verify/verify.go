@@ -60,7 +60,7 @@ func (f *Options) Run(ctx context.Context, stdout, stderr io.Writer) error {
 	if f.Quick {
 		limitMessages(ts)
 	}
-	base, addsFaults, err := f.readBaseline(ts, stderr)
+	base, addsFaults, err := f.readBaseline(ctx, ts, stderr)
 	if err != nil {
 		return err
 	}
