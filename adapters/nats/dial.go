@@ -164,6 +164,8 @@ type dialer struct {
 	tap     wiretap.Tap    // nil unless the suite injects faults
 	client  natsgo.Options // set only with a tap
 
+	lastRead atomic.Int64 // see watchedSocket
+
 	mu     sync.Mutex
 	last   net.Conn // the current socket; the SDK uses one at a time
 	made   int      // connections opened since the time in second
@@ -198,6 +200,9 @@ func (d *dialer) Dial(network, address string) (net.Conn, error) {
 	bounded, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
 	c, err := d.dial(bounded, network, address)
+	if err == nil {
+		c = watchedSocket{c, &d.lastRead}
+	}
 	if err == nil && d.tap != nil {
 		c, err = d.tapConnection(ctx, c, address)
 	}

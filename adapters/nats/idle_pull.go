@@ -19,7 +19,7 @@ const maxGrace = 200 * time.Millisecond
 // has no subscriber, but a consumer on another server of the cluster learns of
 // that later. The messages that it sends until then are discarded, and stay
 // leased (NATS-F-48). So the receiver keeps listening until the server ends the
-// pull, which takes at most maxExpiry.
+// pull, which takes at most maxExpiry and the time to download its messages.
 //
 // The next Receive takes over the pull and its messages. If no Receive follows,
 // the messages are nacked, but only after the pull has ended. Otherwise they
@@ -94,6 +94,10 @@ func (r *receiver) bufferIdlePull(m *idlePull, keep time.Duration) {
 		case msg := <-p.ch:
 			p.bufferMessage(msg)
 		case <-timer.C:
+			if p.want > 0 && closing != nil && r.mayBeInTransit(-r.untilOverdue(p)) {
+				timer.Reset(messageGap)
+				continue
+			}
 			keep = 0
 			if p.want > 0 { // the server never replied
 				r.releaseBuffered(p)

@@ -167,6 +167,10 @@ func (t *pullCollector) collect(ctx context.Context) (pullEnd, error) {
 					armed = 1 // messages are still arriving
 					continue
 				}
+				if armed == 1 && r.awaitLateReply(ctx, p.ch, -r.untilOverdue(p)) {
+					r.timer.Reset(messageGap) // the reply may not belong to this pull
+					continue
+				}
 				if armed == 1 { // the pull is lost; with armed == 2 the server only paused within it
 					r.revokePull(p)
 					if t.received == 0 {

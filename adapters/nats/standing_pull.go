@@ -81,6 +81,9 @@ func (r *receiver) takeStanding(ctx context.Context, credit int, out *driver.Bat
 	case m := <-st.ch:
 		return r.takeArrived(ctx, m, out)
 	case <-overdue:
+		if left, _ := r.untilLost(st); r.awaitLateReply(ctx, st.ch, -left) {
+			return pullSilent, nil
+		}
 		r.revokeStanding()
 		return pullSilent, broker.Errorf(errRetry, errUnanswered, "pull")
 	case err := <-r.denied:

@@ -16,6 +16,12 @@ import (
 	"github.com/onceline/onceline/internal/sleep"
 )
 
+// fetchMargin is how long the response to a fetch may take beyond its wait at the broker.
+const fetchMargin = 5 * time.Second
+
+// minFetchBytes is the size limit of a fetch after a timeout. A broker still returns one larger batch.
+const minFetchBytes = 64 << 10
+
 // session is the share session with one broker. Its requests are serial, because each must
 // carry the next session epoch.
 type session struct {
@@ -27,6 +33,7 @@ type session struct {
 	epoch      int32              // 0: none
 	in         map[int32]struct{} // partitions that the broker has in the session
 	failedAcks int                // consecutive ack requests whose failure ended the session
+	fetchBytes int32              // the size limit of the next fetch
 
 	// Guarded by r.mu.
 	life *sessionLife
@@ -38,7 +45,7 @@ type session struct {
 }
 
 func newSession(r *Receiver, id int32) *session {
-	s := &session{r: r, broker: id, turn: make(chan struct{}, 1), in: map[int32]struct{}{}}
+	s := &session{r: r, broker: id, turn: make(chan struct{}, 1), in: map[int32]struct{}{}, fetchBytes: maxBytes}
 	s.life = &sessionLife{session: s}
 	return s
 }
@@ -189,7 +196,7 @@ func (s *session) fetch(n int, park time.Duration) ([]*acquired, error) {
 	s.r.mu.Lock()
 	life := s.life
 	s.r.mu.Unlock()
-	ctx, cancel := context.WithTimeout(s.r.life, park+5*time.Second)
+	ctx, cancel := context.WithTimeout(s.r.life, park+fetchMargin)
 	defer cancel()
 	sent := time.Now()
 	kresp, err := s.r.cl.Broker(int(s.broker)).Request(ctx, req)
@@ -199,6 +206,11 @@ func (s *session) fetch(n int, park time.Duration) ([]*acquired, error) {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
 	if err != nil {
+		if ctx.Err() != nil {
+			// The response may be too large for the link. Repeating the fetch would then use up the
+			// records' deliveries, and the broker would archive them.
+			s.fetchBytes = minFetchBytes
+		}
 		s.reset()
 		s.r.mu.Lock()
 		s.r.stale = true
@@ -217,14 +229,22 @@ func (s *session) fetch(n int, park time.Duration) ([]*acquired, error) {
 			delete(s.in, p)
 		}
 	}
-	return s.readResponse(resp, life, sent)
+
+	records, err := s.readResponse(resp, life, sent)
+	if len(records) > 0 && time.Since(sent) < fetchMargin/3 {
+		s.fetchBytes = min(2*s.fetchBytes, maxBytes)
+	}
+	return records, err
 }
 
 func (s *session) fetchRequest(n int, park time.Duration) *kmsg.ShareFetchRequest {
 	req := kmsg.NewPtrShareFetchRequest()
 	req.GroupID, req.MemberID, req.ShareSessionEpoch = &s.r.sub.Group, &s.r.member, s.epoch
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(park.Milliseconds()), 1, maxBytes
+	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(park.Milliseconds()), 1, s.fetchBytes
 	req.MaxRecords = int32(min(n, math.MaxInt32))
+	if s.fetchBytes < maxBytes { // not every broker obeys MaxBytes, so allow for records of 1 MiB
+		req.MaxRecords = min(req.MaxRecords, max(s.fetchBytes>>20, 1))
+	}
 	req.BatchSize = req.MaxRecords
 	req.ShareAcquireMode = 1 // no more than MaxRecords, even if that splits a batch (KIP-1206)
 	s.r.mu.Lock()
