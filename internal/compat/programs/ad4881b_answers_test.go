@@ -9,7 +9,7 @@ import (
 func TestScriptReadsTheAnswersOfItsOwnBroker(t *testing.T) {
 	w := start(t, "nats")
 	dir := t.TempDir()
-	onceline(t, 0, "", "verify --claim deliver.properties,publish.dedup.lost-response --seed 7 --out "+dir+" --target "+w.url+"?replicas=1")
+	onceline(t, 0, "", "verify --claim deliver.properties,publish.ack.synced --seed 7 --out "+dir+" --target "+w.url+"?replicas=1")
 
 	expectJSON(t, string(must(os.ReadFile(filepath.Join(dir, "answers.json")))(t)), `{
 		"schema": "onceline.answers/1", "toolkit": "$string", "revision": "$string", "date": "$string",
@@ -18,7 +18,7 @@ func TestScriptReadsTheAnswersOfItsOwnBroker(t *testing.T) {
 			"name": "$string", "broker": "nats", "real": true, "release": "$string", "region": "",
 			"settings": {"replicas": "1"},
 			"answers": {"deliver.properties": "$string"},
-			"unanswered": {"publish.dedup.lost-response": "not-verifiable"}
+			"unanswered": {"publish.ack.synced": "not-verifiable"}
 		}]
 	}`)
 	expectJSON(t, string(must(os.ReadFile(filepath.Join(dir, "report.json")))(t)), `{"targets": [{"settings": {"replicas": "1"}}]}`)
