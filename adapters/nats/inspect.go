@@ -192,6 +192,10 @@ func (c *conn) Backlog(ctx context.Context, e broker.Entity) (b broker.Backlog, 
 	if err != nil {
 		return b, err
 	}
+	if err := g.correctEmptyGroup(ctx); err != nil {
+		return b, wrapError(ctx, err, "backlog of %s", g.name)
+	}
+
 	b.Waiting.Trust, b.InFlight.Trust = broker.Exact, broker.Exact
 	for _, k := range g.consumers {
 		b.Waiting.Value += int64(k.CachedInfo().NumPending)
@@ -267,7 +271,7 @@ func (g *inspectedGroup) oldestAge(ctx context.Context) (age broker.Figure[time.
 		}
 		return err
 	})
-	if g.c.lookupDenied(err) || errors.Is(err, errNoTemporaryConsumer) || errors.Is(err, broker.ErrIncomplete) {
+	if g.cannotReadMessages(err) {
 		return age, nil
 	}
 	return broker.Figure[time.Duration]{Value: slices.Max(ages), Trust: broker.Exact}, err

@@ -135,7 +135,13 @@ func (s *scanner) obstacleToDeleting(ctx context.Context) (string, error) {
 		if overlaps && len(s.consumers) == 0 { // deleting would destroy that consumer's history
 			return "this may not be a dead-letter topic, because consumer " + other.Name + " reads it", nil
 		}
-		if !own && overlaps && (other.NumPending > 0 || other.NumAckPending > 0) {
+		if own || !overlaps {
+			continue
+		}
+		if err := s.correctEmptyCount(ctx, other); err != nil {
+			return "", err
+		}
+		if unsettledCount(other) > 0 {
 			return "consumer " + other.Name + " still needs them", nil
 		}
 	}
@@ -147,6 +153,9 @@ func (s *scanner) scanConsumer(ctx context.Context, k jetstream.Consumer, acks b
 	info := k.CachedInfo()
 	filters, from := filtersOf(info.Config), firstUnsettled(info)
 	if acks {
+		if err := s.correctEmptyCount(ctx, info); err != nil {
+			return s.wrap(ctx, err)
+		}
 		return s.scanByReceiving(ctx, k, info.NumAckPending+int(info.NumPending), s.lastSequence())
 	}
 	if info.NumAckPending > 0 {

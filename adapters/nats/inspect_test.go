@@ -37,6 +37,7 @@ func newDeadLetters(t *testing.T, n int, opts ...Option) *inspected {
 	t.Parallel()
 	s := newInspected(t, dialShared(t, opts...), broker.Entity{Group: broker.DeadLetterGroup})
 	s.publish(numbered(0, n)...)
+	s.awaitCounted(n)
 	return s
 }
 
@@ -70,6 +71,12 @@ func (s *inspected) info() (info *jetstream.ConsumerInfo) {
 		return err
 	})
 	return info
+}
+
+// awaitCounted waits until the server has added n new messages to the consumer's count (NATS-F-705).
+func (s *inspected) awaitCounted(n int) {
+	s.Helper()
+	at.Eventually(s, "the consumer has counted the messages", func() bool { return s.info().NumPending == uint64(n) })
 }
 
 func (s *inspected) list() (all []broker.DeadLetteredMessage, ids string, _ error) {
@@ -429,6 +436,7 @@ func TestInspectPermissions(t *testing.T) {
 	g := startGuarded(t)
 	s := newInspected(t, dialTo(t, g.url(), quiet()), broker.Entity{Group: broker.DeadLetterGroup})
 	s.publish(numbered(0, 2)...)
+	s.awaitCounted(2)
 	s.receiveAndAck(1)
 	allowed := []string{"$JS.API.STREAM.NAMES", "$JS.API.STREAM.INFO.*", "$JS.API.CONSUMER.INFO.>"}
 	allow := func(subjects ...string) {

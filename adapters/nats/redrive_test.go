@@ -84,6 +84,7 @@ func TestInspectionThroughALeafNode(t *testing.T) {
 			t.Cleanup(func() { at.Close(t, c) })
 			s := newInspected(t, c, broker.Entity{Group: "billing"})
 			s.publish(append([]broker.Message{{ID: "large", Body: make([]byte, 800_000)}}, numbered(0, 40)...)...)
+			s.awaitCounted(41)
 			if b, err := broker.BacklogOf(guard(t), c, s.e); err != nil || b.Waiting.Value != 41 || b.OldestAge.Known() != (retention == "limits") {
 				t.Fatalf("the backlog is %+v: %v", b, err)
 			}
