@@ -30,7 +30,8 @@ type RelayOptions struct {
 	// Zero adapts the limit. It starts at 100, and grows to 2,000 while there is a backlog and the
 	// broker keeps up.
 	Batch int
-	// Bytes limits the total size of the message bodies in one batch. Zero means 4 MiB.
+	// Bytes limits the total size of the message bodies in one batch. Zero means 4 MiB. After a
+	// large batch has timed out, batches are smaller until the broker responds quickly again.
 	Bytes int
 	// Poll is how often an idle relay looks for messages, delayed ones included.
 	//

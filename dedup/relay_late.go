@@ -82,7 +82,7 @@ func (x *relayRun) mayBegin() bool {
 	x.mu.Unlock()
 	unanswered, overdue := x.unanswered()
 	switch pause := time.Until(late.pausedUntil); {
-	case late.bytes/(2*o.Workers) >= max(o.Bytes, minBatch*lateRowBytes):
+	case late.bytes/(2*o.Workers) >= max(x.r.sizer.byteLimit(o), minBatch*lateRowBytes):
 		return false
 	case x.r.health.failures() == 0:
 		// An overdue turn is followed by a single row, which shows whether other keys get through.
@@ -246,6 +246,7 @@ func (x *relayRun) finishLate(t *turn, leave func()) {
 		// has its own backoff.
 		late.broken = late.broken && untried
 		late.judgeBroker(began)
+		x.r.sizer.observeUpload(late, time.Since(began))
 		pause := x.r.delay(max(x.r.health.failures(), 1))
 		change(func(l *lateTurns) {
 			l.bytes, l.overdue = l.bytes-bytes, l.overdue-overdue

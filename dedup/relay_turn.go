@@ -61,7 +61,7 @@ func (r *Relay) turn(ctx, hard context.Context, first int, run *relayRun) *turn 
 		length = min(length, r.o.Window/4) // leaves time for every first attempt
 	}
 	bound := length + r.o.PublishTimeout // the last wave's Publish included
-	t.take = OutboxTurn{Topic: r.topic, First: first, Bytes: r.o.Bytes, Bound: bound, Guard: r.o.Window > 0, Pass: r.o.Pass}
+	t.take = OutboxTurn{Topic: r.topic, First: first, Bytes: r.sizer.byteLimit(&r.o), Bound: bound, Guard: r.o.Window > 0, Pass: r.o.Pass}
 	t.take.Rows, t.take.Lanes = r.sizer.limits(&r.o)
 	if run != nil && run.pacer.isCollecting() {
 		t.take.Lanes = OutboxLanes
@@ -124,6 +124,9 @@ func (t *turn) relayRows(length time.Duration) error {
 				t.send(rows)
 			}
 			t.r.sizer.observe(t.take.Rows, t.sent, time.Since(t.began), length/20)
+			if t.late == nil {
+				t.r.sizer.observeUpload(t, time.Since(t.began))
+			}
 			return t.fates
 		})
 		return err
@@ -149,11 +152,17 @@ func (t *turn) judgeBroker(began time.Time) {
 // waiting.
 func (t *turn) full() bool {
 	var lanes uint64
-	bytes := 0
 	for i := range t.rows {
-		lanes, bytes = lanes|1<<(uint(t.rows[i].Lane)%OutboxLanes), bytes+len(t.rows[i].Body)
+		lanes |= 1 << (uint(t.rows[i].Lane) % OutboxLanes)
 	}
-	return len(t.rows) >= t.take.Rows/2 || bytes >= t.take.Bytes || t.r.tx == nil && bits.OnesCount64(lanes) >= t.take.Lanes
+	return len(t.rows) >= t.take.Rows/2 || t.bodyBytes() >= t.take.Bytes || t.r.tx == nil && bits.OnesCount64(lanes) >= t.take.Lanes
+}
+
+func (t *turn) bodyBytes() (n int) {
+	for i := range t.rows {
+		n += len(t.rows[i].Body)
+	}
+	return n
 }
 
 // smallBatch is a number of rows that a store reads from each lane, if the lane has them.
