@@ -95,6 +95,7 @@ func (r *receiver) bufferIdlePull(m *idlePull, keep time.Duration) {
 			p.bufferMessage(msg)
 		case <-timer.C:
 			if p.want > 0 && closing != nil && r.mayBeInTransit(-r.untilOverdue(p)) {
+				r.shrinkIfSlow(p)
 				timer.Reset(messageGap)
 				continue
 			}

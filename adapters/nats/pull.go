@@ -54,7 +54,7 @@ func (r *receiver) runPull(ctx context.Context, p *pull, most int, plain bool, o
 		if ctx.Err() != nil {
 			return pullSilent, context.Cause(ctx) // don't start a pull that would be left open
 		}
-		n := most
+		n := r.linkLimit.Cap(most)
 		if s.batch > 0 {
 			n = min(n, s.batch)
 		}
@@ -66,6 +66,7 @@ func (r *receiver) runPull(ctx context.Context, p *pull, most int, plain bool, o
 		}
 	}
 	e, err := t.collect(ctx)
+	t.adjustLinkLimit()
 	if len(t.overLimit) > 0 {
 		if moved := r.deadLetterOverLimit(ctx, t.overLimit, t.s); moved != nil && err == nil {
 			err = moved
@@ -152,6 +153,7 @@ func (t *pullCollector) collect(ctx context.Context) (pullEnd, error) {
 		select {
 		case m = <-p.ch:
 		default:
+			r.shrinkIfSlow(p)
 			switch {
 			case t.received == 0 && armed == 0:
 				r.timer.Reset(r.untilOverdue(p))
@@ -174,7 +176,7 @@ func (t *pullCollector) collect(ctx context.Context) (pullEnd, error) {
 				if armed == 1 { // the pull is lost; with armed == 2 the server only paused within it
 					r.revokePull(p)
 					if t.received == 0 {
-						return pullSilent, broker.Errorf(errRetry, errUnanswered, "pull")
+						return pullSilent, r.unansweredPull()
 					}
 				}
 				return pullSilent, nil

@@ -11,6 +11,7 @@ import (
 
 	natsgo "github.com/nats-io/nats.go"
 
+	"github.com/onceline/onceline/adapters/internal/slowlink"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
 )
@@ -49,16 +50,17 @@ const (
 // receiver implements driver.Receiver.
 type receiver struct {
 	*driver.Monitor
-	c        *conn
-	stream   string
-	consumer string
-	source   string // the subscription's name in dead-letter headers
-	stated   broker.Entity
-	next     string // subject of pull requests
-	rtt      time.Duration
-	settings atomic.Pointer[settings]
-	denied   chan error // permission violation of a pull; capacity 1
-	unwatch  func()
+	linkLimit slowlink.Limit
+	c         *conn
+	stream    string
+	consumer  string
+	source    string // the subscription's name in dead-letter headers
+	stated    broker.Entity
+	next      string // subject of pull requests
+	rtt       time.Duration
+	settings  atomic.Pointer[settings]
+	denied    chan error // permission violation of a pull; capacity 1
+	unwatch   func()
 	// retains is set once the dead-letter stream is known not to discard messages
 	// for lack of a consumer (see checkRetention).
 	retains atomic.Bool

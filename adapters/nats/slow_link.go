@@ -7,6 +7,9 @@ import (
 	"time"
 
 	natsgo "github.com/nats-io/nats.go"
+
+	"github.com/onceline/onceline/adapters/internal/slowlink"
+	"github.com/onceline/onceline/broker"
 )
 
 // watchedSocket records when bytes last arrived. The SDK reports only whole messages.
@@ -27,6 +30,38 @@ func (s watchedSocket) Read(b []byte) (int, error) {
 // whose socket is unknown.
 func (c *conn) isDownloading() bool {
 	return c.owned != nil && time.Since(time.Unix(0, c.owned.lastRead.Load())) < expiryMargin
+}
+
+// slowPull is how long the download of a pull may take. Acks and pings wait behind it, and the SDK
+// drops a connection whose pings get no reply.
+const slowPull = 10 * time.Second
+
+// shrinkIfSlow makes the next pulls smaller if p is still being downloaded after slowPull or its lease.
+// The caller has taken all messages that have arrived.
+func (r *receiver) shrinkIfSlow(p *pull) {
+	if p.want == 0 || !p.got || r.untilOverdue(p) > 0 {
+		return
+	}
+	slow := time.Since(p.sentAt) > min(slowPull, r.settings.Load().lease) && r.c.isDownloading()
+	if slow && r.linkLimit.Shrink() {
+		r.ReportWarning(broker.Errorf(broker.ErrUnavailable, slowlink.ErrTooSlow, "receive from %s", r.name()))
+	}
+}
+
+// adjustLinkLimit records how quickly the collected messages arrived.
+func (t *pullCollector) adjustLinkLimit() {
+	t.r.linkLimit.Release(0, t.received, time.Since(t.p.sentAt), t.s.lease)
+}
+
+// unansweredPull returns the error for a pull that is overdue.
+func (r *receiver) unansweredPull() error {
+	switch {
+	case r.c.owned == nil:
+		return broker.Errorf(errRetry, errUnanswered, "pull (if the link is too slow for a message, connect with Dial, which waits for a download)")
+	case r.c.isDownloading():
+		return broker.Errorf(errRetry, errUnanswered, "pull (it was lost, or the link is too slow to bring a message within its lease)")
+	}
+	return broker.Errorf(errRetry, errUnanswered, "pull")
 }
 
 // mayBeInTransit reports whether a pull that has been overdue for a time can still bring a leased message.

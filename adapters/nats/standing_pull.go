@@ -64,13 +64,17 @@ func (r *receiver) takeStanding(ctx context.Context, credit int, out *driver.Bat
 		r.standing = &standingPulls{link: l, epoch: r.newEpoch(l), ch: make(chan *natsgo.Msg, maxCredit+2*maxPulls+statusCapacity), limit: maxPulls}
 	}
 	st, s := r.standing, r.settings.Load()
-	if err := r.requestCredit(ctx, st, s, min(credit, maxCredit)); err != nil {
+	if err := r.requestCredit(ctx, st, s, r.linkLimit.Cap(min(credit, maxCredit))); err != nil {
 		r.revokeStanding()
 		return pullSilent, err
 	}
 	if len(st.ch) > 0 { // check before the timer, which ignores buffered messages
 		return r.takeArrived(ctx, <-st.ch, out)
 	}
+	for _, p := range st.pulls {
+		r.shrinkIfSlow(p)
+	}
+
 	var overdue <-chan time.Time
 	if left, open := r.untilLost(st); open {
 		r.timer.Reset(left)
@@ -85,7 +89,7 @@ func (r *receiver) takeStanding(ctx context.Context, credit int, out *driver.Bat
 			return pullSilent, nil
 		}
 		r.revokeStanding()
-		return pullSilent, broker.Errorf(errRetry, errUnanswered, "pull")
+		return pullSilent, r.unansweredPull()
 	case err := <-r.denied:
 		r.revokeStanding()
 		return pullEnded, broker.Errorf(broker.ErrUnauthorized, err, "receive from %s", r.name())
@@ -150,6 +154,7 @@ func (r *receiver) takeArrived(ctx context.Context, m *natsgo.Msg, out *driver.B
 		}
 	}
 	if t.received > 0 {
+		t.adjustLinkLimit()
 		e, st.heard = pullEnded, time.Now()
 		if errors.Is(failed, errRetry) {
 			failed = nil // if the failure persists, the next pull reports it

@@ -8,12 +8,21 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/encoding/proto"
 	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 )
 
 // once turns off the SDK's retries for a call. A retry would repeat a publish that may be
 // stored (PS-F-03), and hide that a response was lost.
 var once = gax.WithRetry(func() gax.Retryer { return nil })
+
+// responseHeader is a call option that stores the header of the response, if one arrives.
+type responseHeader struct{ metadata.MD }
+
+// Resolve implements gax.CallOption.
+func (h *responseHeader) Resolve(s *gax.CallSettings) {
+	s.GRPC = append([]grpc.CallOption{grpc.Header(&h.MD)}, s.GRPC...)
+}
 
 // sendTracker is a call option that detects whether a request was sent. gRPC sets the peer only
 // if a connection accepted the call.

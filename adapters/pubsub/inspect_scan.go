@@ -178,10 +178,9 @@ func (s *scanner) pull(ctx context.Context) ([]*pb.ReceivedMessage, error) {
 	for try := 1; ; try++ {
 		p := pull{wait: s.wait, began: time.Now()}
 		limited, cancel := context.WithTimeout(ctx, p.wait+pullGrace)
-		response, err := s.c.subs.Pull(earlyDeadline{limited, p.began.Add(p.wait)}, &pb.PullRequest{Subscription: s.sub.Name, MaxMessages: maxPull}, once)
+		p.send(limited, s.c.subs, s.sub.Name, maxPull)
 		cancel()
-		p.msgs, p.err, p.took = response.GetReceivedMessages(), err, time.Since(p.began)
-		switch {
+		switch err := p.err; {
 		case len(p.msgs) > 0 || p.idle() || err == nil && try == scanTries:
 			return p.msgs, nil
 		case err != nil && (!throttled(err) || try == scanTries):

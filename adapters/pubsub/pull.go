@@ -3,14 +3,18 @@ package pubsub
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	pb "cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/onceline/onceline/adapters/internal/slowlink"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/internal/sleep"
 )
@@ -57,10 +61,31 @@ type pull struct {
 	msgs   []*pb.ReceivedMessage
 	err    error
 	took   time.Duration
+	cutOff bool // the pull timed out while its response was arriving
 
 	// Guarded by the receiver's mutex.
 	finished, abandoned bool
 	left                time.Time // when it was last abandoned
+}
+
+// send makes the request, and stores its result in p.
+func (p *pull) send(ctx context.Context, client subscriptionClient, subscription string, most int) {
+	var header responseHeader
+	response, err := client.Pull(earlyDeadline{ctx, p.began.Add(p.wait)},
+		&pb.PullRequest{Subscription: subscription, MaxMessages: int32(min(most, maxPull))}, once, &header)
+	p.took = time.Since(p.began)
+	p.msgs, p.err = response.GetReceivedMessages(), err
+	if err == nil || header.Len() == 0 || p.took < p.wait {
+		return
+	}
+
+	// A server may also send a header before it ends an idle pull with a status. Only gRPC's text
+	// distinguishes that status from a response that the server has interrupted.
+	interrupted := strings.Contains(err.Error(), "RST_STREAM") || strings.Contains(err.Error(), io.ErrUnexpectedEOF.Error())
+	p.cutOff = interrupted || p.took >= p.wait+pullGrace
+	if p.cutOff {
+		p.err = fmt.Errorf("%w: %w", slowlink.ErrTooSlow, err)
+	}
 }
 
 // idle reports whether the pull found the subscription empty: the server kept it open for a
@@ -68,7 +93,8 @@ type pull struct {
 // (PS-F-45). The client's own timeout doesn't count, and is recognized because it comes
 // pullGrace later.
 func (p *pull) idle() bool {
-	return len(p.msgs) == 0 && (p.err == nil || status.Code(p.err) == codes.DeadlineExceeded) &&
+	empty := len(p.msgs) == 0 && !p.cutOff
+	return empty && (p.err == nil || status.Code(p.err) == codes.DeadlineExceeded) &&
 		p.took >= min(p.wait/4, time.Second) && p.took < p.wait+pullGrace
 }
 
@@ -91,10 +117,11 @@ func (r *receiver) begin(most int) *pull {
 			return p
 		}
 	}
-	return r.startPullLocked(most)
+	return r.startPullLocked(r.linkLimit.Reserve(most))
 }
 
-// startPullLocked sends a new pull. The receiver must not be shut.
+// startPullLocked sends a new pull. The receiver must not be shut, and the caller has reserved most
+// in r.linkLimit.
 func (r *receiver) startPullLocked(most int) *pull {
 	wait := time.Duration(r.wait.Load())
 	ctx, cancel := context.WithTimeout(r.life, wait+pullGrace)
@@ -108,12 +135,11 @@ func (r *receiver) startPullLocked(most int) *pull {
 func (r *receiver) run(ctx context.Context, p *pull, most int) {
 	defer p.cancel()
 	client, done := r.c.pulls.take()
-	res, err := client.Pull(earlyDeadline{ctx, p.began.Add(p.wait)},
-		&pb.PullRequest{Subscription: r.name, MaxMessages: int32(min(most, maxPull))}, once)
+	p.send(ctx, client, r.name, most)
 	done()
-	p.took = time.Since(p.began)
+	received, err := len(p.msgs), p.err
 	r.pullPacer.Observe(1, err)
-	p.msgs, p.err = res.GetReceivedMessages(), needs(consume, err)
+	p.err = needs(consume, err)
 	switch {
 	case err == nil, p.idle():
 		r.c.subs.credential.Accepted() // an idle pull can end with an error status
@@ -124,6 +150,8 @@ func (r *receiver) run(ctx context.Context, p *pull, most int) {
 	if len(p.msgs) > 0 && r.c.Now().Sub(p.asked) > r.lease/4 {
 		r.renew(p)
 	}
+	r.adjustLinkLimit(p, most, received)
+
 	r.mu.Lock()
 	if len(p.msgs) > 0 {
 		r.awaitHandoverLocked(p)
@@ -135,6 +163,20 @@ func (r *receiver) run(ctx context.Context, p *pull, most int) {
 	if orphan && len(p.msgs) > 0 {
 		r.ReportWarning(r.release(r.life, p.msgs))
 	}
+}
+
+// adjustLinkLimit records the result of a pull in r.linkLimit. received includes the messages that
+// renew has dropped.
+func (r *receiver) adjustLinkLimit(p *pull, reserved, received int) {
+	unrenewed := len(p.msgs) < received || r.c.Now().Sub(p.asked) >= r.lease
+	switch {
+	case p.cutOff:
+		r.linkLimit.Shrink()
+	case received > 0 && unrenewed && time.Since(p.began) >= r.lease:
+		r.linkLimit.Shrink()
+		r.ReportError(broker.Errorf(broker.ErrUnavailable, slowlink.ErrTooSlow, "pull from %s: the lease of %s ended before it was renewed", r.name, r.lease))
+	}
+	r.linkLimit.Release(reserved, received, p.took, r.lease)
 }
 
 // awaitHandoverLocked waits until a Receive takes p over, or handoverTime has passed since p was

@@ -12,6 +12,7 @@ import (
 
 	pb "cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
 
+	"github.com/onceline/onceline/adapters/internal/slowlink"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
 	"github.com/onceline/onceline/internal/throttle"
@@ -27,6 +28,7 @@ type receiver struct {
 	epoch *driver.Epoch
 
 	pullPacer, settlePacer *throttle.Pacer
+	linkLimit              slowlink.Limit
 	route                  deadLetterRoute
 
 	wait    atomic.Int64 // deadline of the next pull, as a time.Duration

@@ -45,6 +45,11 @@ func (r *receiver) pullExtra(ctx context.Context, most int, out *driver.Batch) e
 		r.mu.Unlock()
 		return broker.Errorf(broker.ErrClosed, nil, "receive from %s", r.name)
 	}
+	most = r.linkLimit.ReserveExtra(most)
+	if most == 0 {
+		r.mu.Unlock()
+		return r.pause(ctx, longestBackoff) // the driver would call again at once
+	}
 	p := r.startPullLocked(most)
 	r.mu.Unlock()
 	select {

@@ -14,18 +14,22 @@ const maxDownloads = 32 << 20
 type download struct {
 	budget *semaphore.Weighted
 	bytes  int64
+	begun  bool // the response's headers have arrived
 }
 
 type downloadKey struct{}
 
-// limitDownload returns a context for one poll. The caller calls done after the poll.
-func limitDownload(ctx context.Context, budget *semaphore.Weighted) (_ context.Context, done func()) {
+// limitDownload returns a context for one poll. The caller calls release after the poll.
+func limitDownload(ctx context.Context, budget *semaphore.Weighted) (context.Context, *download) {
 	d := &download{budget: budget}
-	return context.WithValue(ctx, downloadKey{}, d), func() { budget.Release(d.bytes) }
+	return context.WithValue(ctx, downloadKey{}, d), d
 }
+
+func (d *download) release() { d.budget.Release(d.bytes) }
 
 // reserve waits until a response of that length may be read. If ctx ends first, reading fails.
 func (d *download) reserve(ctx context.Context, length int64) {
+	d.begun = true
 	if n := min(length, maxDownloads-d.bytes); n > 0 && d.budget.Acquire(ctx, n) == nil {
 		d.bytes += n
 	}

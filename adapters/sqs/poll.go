@@ -4,6 +4,8 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
+	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"sync/atomic"
@@ -13,6 +15,7 @@ import (
 	awssqs "github.com/aws/aws-sdk-go-v2/service/sqs"
 	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
 
+	"github.com/onceline/onceline/adapters/internal/slowlink"
 	"github.com/onceline/onceline/adapters/internal/stack"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/internal/sleep"
@@ -45,13 +48,14 @@ var (
 // lease ends (aws-sdk-go-v2#2068). The next Receive takes the poll over. If no Receive does
 // so within handoverTime, its messages are released.
 type poll struct {
-	most    int
-	wait    time.Duration
-	attempt string    // on a FIFO queue, the ID by which the poll can be replayed
-	replays time.Time // when the receive with this ID was first sent; zero if this is the first
-	asked   time.Time // by the connection's clock
-	began   time.Time
-	done    chan struct{} // closed when the response has arrived
+	most     int
+	reserved int // its share of the receiver's linkLimit; a replay can request more
+	wait     time.Duration
+	attempt  string    // on a FIFO queue, the ID by which the poll can be replayed
+	replays  time.Time // when the receive with this ID was first sent; zero if this is the first
+	asked    time.Time // by the connection's clock
+	began    time.Time
+	done     chan struct{} // closed when the response has arrived
 
 	// Guarded by the receiver's mutex.
 	wanted   bool      // a Receive waits
@@ -62,9 +66,9 @@ type poll struct {
 	err error
 }
 
-// newPoll returns a poll that the caller waits for.
+// newPoll returns a poll that the caller waits for. The caller has reserved most in r.linkLimit.
 func (r *receiver) newPoll(most int, wait time.Duration, attempt string) *poll {
-	return &poll{most: min(most, batchSize), wait: wait, attempt: attempt, asked: r.c.Now(), began: time.Now(), done: make(chan struct{}), wanted: true}
+	return &poll{most: most, reserved: most, wait: wait, attempt: attempt, asked: r.c.Now(), began: time.Now(), done: make(chan struct{}), wanted: true}
 }
 
 // run sends a poll, and releases its messages if no Receive waits for them.
@@ -75,6 +79,8 @@ func (r *receiver) run(p *poll) {
 	if err == nil {
 		r.ReportContact()
 	}
+	r.adjustLinkLimit(p, len(out), err)
+
 	r.mu.Lock()
 	if len(out) > 0 && r.open == p {
 		r.awaitHandoverLocked(p)
@@ -95,6 +101,23 @@ func (r *receiver) run(p *poll) {
 			r.deferError(err)
 		}
 	}
+}
+
+// adjustLinkLimit records the result of a poll in r.linkLimit.
+func (r *receiver) adjustLinkLimit(p *poll, received int, err error) {
+	took := time.Since(p.began)
+	switch {
+	case errors.Is(err, slowlink.ErrTooSlow):
+		// The first time, the connection may have failed. After that, a replay would only repeat the
+		// large response.
+		if !r.linkLimit.Shrink() {
+			p.attempt = ""
+		}
+	case received > 0 && took >= max(r.q.Lease, 2*p.wait): // the shortest lease equals a wait
+		r.linkLimit.Shrink()
+		r.ReportError(broker.Errorf(broker.ErrUnavailable, slowlink.ErrTooSlow, "receive from %s: %d messages arrived after their lease of %s", r.q.Name, received, r.q.Lease))
+	}
+	r.linkLimit.Release(p.reserved, received, took, r.q.Lease)
 }
 
 // awaitHandoverLocked waits until a Receive takes p over, or handoverTime has passed since
@@ -120,11 +143,14 @@ func (r *receiver) sendPoll(ctx context.Context, p *poll) ([]types.Message, erro
 	if r.q.FIFO {
 		in.ReceiveRequestAttemptId = &p.attempt
 	}
-	ctx, done := limitDownload(ctx, r.downloads)
-	defer done()
+	ctx, download := limitDownload(ctx, r.downloads)
+	defer download.release()
 	stack.Grow()
 	out, err := r.c.single.ReceiveMessage(ctx, &in)
 	r.pacers.polls.Observe(1, err)
+	if err != nil && download.begun && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return nil, fmt.Errorf("%w: %w", slowlink.ErrTooSlow, err)
+	}
 	if err != nil {
 		return nil, err
 	}

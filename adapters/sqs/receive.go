@@ -13,6 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/onceline/onceline/adapters/internal/slowlink"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
 )
@@ -40,6 +41,7 @@ type receiver struct {
 	epoch driver.Epoch
 
 	downloads *semaphore.Weighted // see maxDownloads
+	linkLimit slowlink.Limit
 	pacers    pacers
 	attempts  *attempts
 	topic     string                    // empty if unknown
@@ -239,7 +241,7 @@ func (r *receiver) waitFor(already time.Duration) time.Duration {
 
 // startPoll starts the poll that a Receive waits for.
 func (r *receiver) startPoll(most int, wait time.Duration) *poll {
-	p := r.prepare(most, wait)
+	p := r.prepare(r.linkLimit.Reserve(min(most, batchSize)), wait)
 	r.mu.Lock()
 	r.open = p
 	r.mu.Unlock()
@@ -249,17 +251,16 @@ func (r *receiver) startPoll(most int, wait time.Duration) *poll {
 
 // prepare returns the replay of a poll whose response was lost, or else a new poll.
 func (r *receiver) prepare(most int, wait time.Duration) *poll {
-	attempt := ""
-	var replays time.Time
+	p := r.newPoll(most, wait, "")
 	if r.q.FIFO {
 		if l, ok := r.takeLost(); ok {
-			most, attempt, replays = l.most, l.attempt, l.asked
+			p.most = l.most
+			p.attempt = l.attempt
+			p.replays = l.asked
 		} else {
-			attempt = r.attempts.next()
+			p.attempt = r.attempts.next()
 		}
 	}
-	p := r.newPoll(most, wait, attempt)
-	p.replays = replays
 	return p
 }
 
@@ -337,11 +338,15 @@ func (r *receiver) pollForMore(ctx context.Context, most int, out *driver.Batch)
 	n := min((most-out.Len()+batchSize-1)/batchSize, cmp.Or(r.c.opts.requests, defaultFollowUps))
 	polls := make([]*poll, 0, n)
 	for left := most - out.Len(); len(polls) < n && r.pacers.polls.Delay() < shortPause && r.awaitPollTurn(ctx); {
+		size := r.linkLimit.ReserveExtra(min(left, batchSize))
+		if size == 0 {
+			break
+		}
 		attempt := ""
 		if r.q.FIFO {
 			attempt = r.attempts.next()
 		}
-		p := r.newPoll(left, 0, attempt)
+		p := r.newPoll(size, 0, attempt)
 		polls = append(polls, p)
 		r.polls.Go(func() { r.run(p) })
 		left -= p.most

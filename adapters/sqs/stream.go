@@ -26,13 +26,13 @@ func (r *receiver) Pull(ctx context.Context, most int, out *driver.Batch) error 
 	if !r.awaitPollTurn(ctx) {
 		return cmp.Or(context.Cause(ctx), broker.Errorf(broker.ErrClosed, nil, "receive from %s", r.q.Name))
 	}
-	return r.pollExtra(most, out)
+	return r.pollExtra(ctx, most, out)
 }
 
 // pollExtra makes one poll of at most a second, and always waits for its end. If such polls
 // were left running, each could receive and release a nacked message, which would use up its
 // delivery attempts.
-func (r *receiver) pollExtra(most int, out *driver.Batch) error {
+func (r *receiver) pollExtra(ctx context.Context, most int, out *driver.Batch) error {
 	if err := r.beginReceive(); err != nil {
 		return err
 	}
@@ -40,6 +40,11 @@ func (r *receiver) pollExtra(most int, out *driver.Batch) error {
 		return broker.Errorf(broker.ErrClosed, nil, "receive from %s", r.q.Name)
 	}
 	defer r.calls.Done()
+
+	most = r.linkLimit.ReserveExtra(min(most, batchSize))
+	if most == 0 {
+		return r.pause(ctx, longPause) // the driver may call again at once
+	}
 	p := r.prepare(most, r.waitFor(0))
 	r.run(p)
 	if p.err != nil {

@@ -3,79 +3,219 @@ package contract_test
 import (
 	"context"
 	"crypto/rand"
+	"encoding/base64"
 	"fmt"
 	"net"
 	"runtime"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	natsgo "github.com/nats-io/nats.go"
+	"google.golang.org/api/option"
+	"google.golang.org/grpc"
+
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
+	"github.com/onceline/onceline/adapters/nats"
+	"github.com/onceline/onceline/adapters/pubsub"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/internal/bubbletest"
+	"github.com/onceline/onceline/localstack"
 )
 
-// slowConn downloads 50 KB a second.
-type slowConn struct{ net.Conn }
+// linkRate is how many bytes all connections of a slowLink download in a second.
+const linkRate = 25_000
+
+type slowLink struct {
+	*rig
+	mu        sync.Mutex
+	busyUntil time.Time
+}
+
+func (l *slowLink) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	c, err := l.network.DialContext(ctx, network, address)
+	return slowConn{c, l}, err
+}
+
+// Dial implements natsgo.CustomDialer.
+func (l *slowLink) Dial(network, address string) (net.Conn, error) {
+	return l.dial(l.Context(), network, address)
+}
+
+type slowConn struct {
+	net.Conn
+	link *slowLink
+}
 
 func (c slowConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b[:min(len(b), 5000)])
-	time.Sleep(time.Duration(n) * time.Second / 50_000)
+	n, err := c.Conn.Read(b[:min(len(b), 2500)])
+	c.link.mu.Lock()
+	wait := max(time.Until(c.link.busyUntil), 0) + time.Duration(n)*time.Second/linkRate
+	c.link.busyUntil = time.Now().Add(wait)
+	c.link.mu.Unlock()
+	time.Sleep(wait)
 	return n, err
 }
 
-// These modes wait only a few seconds for a response. Each message takes three.
-func TestLargeMessagesArriveOverASlowLink(t *testing.T) {
-	for _, m := range []mode{{name: "nats", emulator: "nats"}, {name: "kafka-share", emulator: "kafka", shareGroups: true}} {
-		t.Run(m.name+"/Receive", func(t *testing.T) {
-			overSlowLink(t, m, func(ctx context.Context, r broker.Receiver, handle broker.Handler) {
-				for ctx.Err() == nil {
-					deliveries, _ := r.Receive(ctx, 10) // the first request may time out
-					for i := range deliveries {
-						_ = handle(ctx, &deliveries[i])
-					}
-				}
-			})
-		})
-		t.Run(m.name+"/Consume", func(t *testing.T) {
-			overSlowLink(t, m, func(ctx context.Context, r broker.Receiver, handle broker.Handler) {
-				_ = broker.Consume(ctx, r, handle, broker.ConsumeOptions{Workers: 1, MaxInFlight: 10, ErrorHook: func(error) {}})
-			})
-		})
+// slowCase is a backlog behind a slowLink.
+type slowCase struct {
+	name     string
+	mode     mode
+	entity   broker.Entity
+	messages int
+	each     time.Duration                        // the download of one message
+	together bool                                 // one call publishes all messages
+	connect  func(*slowLink) (broker.Conn, error) // nil means the rig's usual connection
+}
+
+var (
+	onNATS       = mode{emulator: "nats"}
+	onKafka      = mode{emulator: "kafka"}
+	onShareGroup = mode{emulator: "kafka", shareGroups: true}
+	onSQS        = mode{emulator: "sqs"}
+	onPubSub     = mode{emulator: "pubsub"}
+)
+
+// likeGoogle connects with the deadline that pulls have on the real service.
+func likeGoogle(exactlyOnce bool) func(*slowLink) (broker.Conn, error) {
+	return func(l *slowLink) (broker.Conn, error) {
+		address := l.emulator.Address()
+		dial := func(ctx context.Context, _ string) (net.Conn, error) { return l.dial(ctx, "tcp", address) }
+		return pubsub.Dial(l.Context(), localstack.Project, pubsub.Endpoint(address), pubsub.PullWait(30*time.Second),
+			pubsub.ExactlyOnce(exactlyOnce), pubsub.ClientOptions(option.WithGRPCDialOption(grpc.WithContextDialer(dial))))
 	}
 }
 
-// overSlowLink requires receive to pass every message to its handler.
-func overSlowLink(t *testing.T, m mode, receive func(context.Context, broker.Receiver, broker.Handler)) {
-	emptyPools()
-	defer emptyPools()
-	bubbletest.Run(t, func(t *testing.T) {
-		m.unordered = true
-		r := newRig(t, m)
-		missing := map[string]bool{}
-		for i := range 4 {
-			message := broker.Message{ID: fmt.Sprint(i), Body: make([]byte, 150_000)}
-			rand.Read(message.Body) // so that it can't be compressed
-			at.Publish(t, r.publisher, message)
-			missing[message.ID] = true
-		}
+func withOwnNATSClient(l *slowLink) (broker.Conn, error) {
+	client, err := natsgo.Connect(l.emulator.URL(), natsgo.SetCustomDialer(l))
+	if err != nil {
+		return nil, err
+	}
+	l.Cleanup(client.Close)
+	return nats.New(client)
+}
 
-		slow := r.connect(func(ctx context.Context, network, address string) (net.Conn, error) {
-			c, err := r.network.DialContext(ctx, network, address)
-			return slowConn{c}, err
-		})
-		ctx, stop := context.WithTimeout(t.Context(), 2*time.Minute)
-		defer stop()
-		receive(ctx, at.Subscribe(t, slow, r.entity), func(_ context.Context, d *broker.Delivery) error {
-			delete(missing, d.ID)
-			if len(missing) == 0 {
-				stop()
+// run publishes the backlog, and calls test with its receiver.
+func (c slowCase) run(t *testing.T, test func(*testing.T, broker.Receiver)) {
+	if c.mode.emulator == "nats" {
+		emptyPools()
+		defer emptyPools()
+	}
+	bubbletest.Run(t, func(t *testing.T) {
+		link := &slowLink{rig: startBroker(t, c.mode)}
+		conn := c.open(link)
+		c.entity.Topic, c.entity.Group = "work", "workers"
+		at.Ensure(t, conn, c.entity)
+
+		publisher := at.OpenPublisher(t, link.observer, c.entity.Topic)
+		var batch []broker.Message
+		for i := range c.messages {
+			// Random text is neither compressed nor encoded again.
+			random := make([]byte, int(c.each.Seconds()*linkRate)*3/4)
+			rand.Read(random)
+			batch = append(batch, broker.Message{ID: fmt.Sprint(i), Key: fmt.Sprint(i), Body: base64.StdEncoding.AppendEncode(nil, random)})
+			if !c.together || len(batch) == c.messages {
+				at.Publish(t, publisher, batch...)
+				batch = nil
 			}
-			return nil
-		})
-		if len(missing) > 0 {
-			t.Errorf("not received: %v", missing)
 		}
+		test(t, at.Subscribe(t, conn, c.entity))
 	})
+}
+
+func (c slowCase) open(link *slowLink) broker.Conn {
+	if c.connect == nil {
+		return link.connect(link.dial)
+	}
+	conn, err := c.connect(link)
+	if err != nil {
+		link.Fatal(err)
+	}
+	link.Cleanup(func() { at.Close(link, conn) })
+	return conn
+}
+
+// receiveLoops are the ways to pass messages to a handler until the context ends.
+var receiveLoops = map[string]func(context.Context, broker.Receiver, broker.Handler){
+	"Receive": func(ctx context.Context, r broker.Receiver, handle broker.Handler) {
+		for ctx.Err() == nil {
+			deliveries, _ := r.Receive(ctx, 100) // a request may time out
+			for i := range deliveries {
+				_ = handle(ctx, &deliveries[i])
+			}
+			at.SettleContext(ctx, r, broker.Ack, deliveries...)
+		}
+	},
+	"Consume": func(ctx context.Context, r broker.Receiver, handle broker.Handler) {
+		_ = broker.Consume(ctx, r, handle, broker.ConsumeOptions{Workers: 1, MaxInFlight: 100, ErrorHook: func(error) {}})
+	},
+}
+
+func TestLargeMessagesArriveOverASlowLink(t *testing.T) {
+	const each = 2600 * time.Millisecond // as for 650 KB at 2 Mbit/s
+	counted := broker.Entity{MaxDeliveries: 10, DeadLetter: "dead"}
+	for _, c := range []slowCase{
+		{name: "nats", mode: onNATS, messages: 31, each: each},
+		{name: "kafka", mode: onKafka, messages: 31, each: each},
+		{name: "kafka-share", mode: onShareGroup, messages: 31, each: each},
+		{name: "kafka-share-large-records", mode: onShareGroup, messages: 2, each: 15 * time.Second},
+		{name: "kafka-share-large-batch", mode: onShareGroup, entity: broker.Entity{Partitions: 1}, messages: 100, each: 80 * time.Millisecond, together: true},
+		{name: "sqs", mode: onSQS, messages: 31, each: each},
+		{name: "sqs-fifo", mode: onSQS, entity: broker.Entity{Ordered: true}, messages: 31, each: each},
+		{name: "sqs-fifo-short-lease", mode: onSQS, entity: broker.Entity{Ordered: true, Lease: 5 * time.Second}, messages: 3, each: each},
+		{name: "pubsub", mode: onPubSub, entity: counted, messages: 31, each: each},
+		{name: "pubsub-30s", mode: onPubSub, entity: counted, messages: 31, each: each, connect: likeGoogle(false)},
+		{name: "pubsub-beyond-the-lease", mode: onPubSub, entity: counted, messages: 6, each: each, connect: likeGoogle(false)},
+		{name: "pubsub-exactly-once", mode: onPubSub, entity: counted, messages: 6, each: each, connect: likeGoogle(true)},
+	} {
+		for name, receive := range receiveLoops {
+			t.Run(c.name+"/"+name, func(t *testing.T) {
+				c.run(t, func(t *testing.T, r broker.Receiver) {
+					defer broker.WatchErrors(r, func(err error) { t.Log(err) })()
+					ctx, stop := context.WithTimeout(t.Context(), 4*time.Minute)
+					defer stop()
+					began := time.Now()
+					received := map[string]bool{}
+					attempts := 0
+					receive(ctx, r, func(_ context.Context, d *broker.Delivery) error {
+						received[d.ID] = true
+						attempts = max(attempts, d.Attempt.Number)
+						if len(received) == c.messages {
+							stop()
+						}
+						return nil
+					})
+					t.Logf("received %d of %d in %v, with up to %d deliveries", len(received), c.messages, time.Since(began), attempts)
+					if len(received) < c.messages || attempts > 4 {
+						t.Error("want all messages, before the usual limit of five deliveries")
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestMessageThatIsTooLargeForTheLinkIsReported(t *testing.T) {
+	for _, c := range []slowCase{
+		{name: "nats", mode: onNATS, entity: broker.Entity{Lease: 2 * time.Second}, each: 10 * time.Second},
+		{name: "nats-own-client", mode: onNATS, each: 5 * time.Second, connect: withOwnNATSClient},
+		{name: "kafka-share", mode: onShareGroup, each: 35 * time.Second},
+		{name: "sqs", mode: onSQS, each: 18 * time.Second},
+		{name: "pubsub", mode: onPubSub, each: 45 * time.Second, connect: likeGoogle(false)},
+		{name: "pubsub-exactly-once", mode: onPubSub, each: 15 * time.Second, connect: likeGoogle(true)},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			c.messages = 1
+			c.run(t, func(t *testing.T, r broker.Receiver) {
+				reported := at.WatchErrors(t, r)
+				receiveLoops["Consume"](at.Context(t, 2*time.Minute), r, func(context.Context, *broker.Delivery) error { return nil })
+				if text := fmt.Sprint(reported.Of(broker.ErrUnavailable)); strings.Count(text, "too slow") < 2 {
+					t.Errorf("want repeated reports of the cause, got %s", text)
+				}
+			})
+		})
+	}
 }
 
 // emptyPools frees the timers in the global pool of the NATS SDK, which it uses when a pull is revoked.

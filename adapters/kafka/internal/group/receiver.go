@@ -161,7 +161,7 @@ func Open(ctx context.Context, c *client.Cluster, producers *producer.Pool, s cl
 	} else if len(o.Balancers) > 0 {
 		opts = append(opts, kgo.Balancers(o.Balancers...))
 	}
-	if _, err := kgo.NewClient(c.Options(opts...)...); err != nil {
+	if _, err := kgo.NewClient(c.ReceiverOptions(opts...)...); err != nil {
 		stop()
 		return nil, broker.Errorf(broker.ErrInvalid, err, "open receiver %s", r.name)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"sync"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/onceline/onceline/adapters/internal/slowlink"
 	"github.com/onceline/onceline/adapters/kafka/internal/client"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/internal/sleep"
@@ -18,6 +20,11 @@ import (
 
 // fetchMargin is how long the response to a fetch may take beyond its wait at the broker.
 const fetchMargin = 5 * time.Second
+
+// slowFetchMargin replaces fetchMargin while the size of fetches is reduced, because one batch can take
+// longer. It is the longest lease that a broker allows by default. franz-go's own timeout then detects
+// a silent connection.
+const slowFetchMargin = time.Minute
 
 // minFetchBytes is the size limit of a fetch after a timeout. A broker still returns one larger batch.
 const minFetchBytes = 64 << 10
@@ -30,10 +37,11 @@ type session struct {
 	turn   chan struct{} // holds a token while a request is in flight
 
 	// Guarded by turn.
-	epoch      int32              // 0: none
-	in         map[int32]struct{} // partitions that the broker has in the session
-	failedAcks int                // consecutive ack requests whose failure ended the session
-	fetchBytes int32              // the size limit of the next fetch
+	epoch        int32              // 0: none
+	in           map[int32]struct{} // partitions that the broker has in the session
+	failedAcks   int                // consecutive ack requests whose failure ended the session
+	fetchBytes   int32              // the size limit of the next fetch
+	fetchRecords int                // its record limit while fetchBytes is reduced, because not every broker obeys MaxBytes
 
 	// Guarded by r.mu.
 	life *sessionLife
@@ -196,7 +204,11 @@ func (s *session) fetch(n int, park time.Duration) ([]*acquired, error) {
 	s.r.mu.Lock()
 	life := s.life
 	s.r.mu.Unlock()
-	ctx, cancel := context.WithTimeout(s.r.life, park+fetchMargin)
+	margin := fetchMargin
+	if s.fetchBytes < maxBytes {
+		margin = slowFetchMargin
+	}
+	ctx, cancel := context.WithTimeout(s.r.life, park+margin)
 	defer cancel()
 	sent := time.Now()
 	kresp, err := s.r.cl.Broker(int(s.broker)).Request(ctx, req)
@@ -207,9 +219,8 @@ func (s *session) fetch(n int, park time.Duration) ([]*acquired, error) {
 	}
 	if err != nil {
 		if ctx.Err() != nil {
-			// The response may be too large for the link. Repeating the fetch would then use up the
-			// records' deliveries, and the broker would archive them.
-			s.fetchBytes = minFetchBytes
+			s.shrinkFetches()
+			err = fmt.Errorf("the broker is silent, or the link is too slow for its response: %w", err)
 		}
 		s.reset()
 		s.r.mu.Lock()
@@ -231,20 +242,54 @@ func (s *session) fetch(n int, park time.Duration) ([]*acquired, error) {
 	}
 
 	records, err := s.readResponse(resp, life, sent)
-	if len(records) > 0 && time.Since(sent) < fetchMargin/3 {
-		s.fetchBytes = min(2*s.fetchBytes, maxBytes)
+	if len(records) > 0 && s.fetchBytes < maxBytes {
+		s.resizeFetches(resp, records, time.Since(sent))
 	}
 	return records, err
+}
+
+// shrinkFetches is called if a response may have been too large for the link. Repeating that fetch
+// would use up the records' deliveries, and the broker would archive them.
+func (s *session) shrinkFetches() {
+	s.fetchBytes = minFetchBytes
+	s.fetchRecords = 1
+}
+
+// resizeFetches adjusts the reduced limits after a response with records.
+func (s *session) resizeFetches(resp *kmsg.ShareFetchResponse, records []*acquired, took time.Duration) {
+	if time.Now().After(records[0].lease) {
+		s.shrinkFetches()
+		s.r.handleBackgroundError(slowlink.ErrTooSlow, "records arrived after their lease, and the broker drops them at its delivery limit")
+		return
+	}
+	if took < fetchMargin/3 {
+		s.fetchBytes = min(2*s.fetchBytes, maxBytes)
+	}
+
+	// A response has whole batches. Requesting fewer records than a batch has would download it repeatedly.
+	var bytes, count int
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			for data := range batchesOf(p.Records) {
+				var batch kmsg.RecordBatch
+				if batch.ReadFrom(data) == nil && len(data) > bytes {
+					bytes, count = len(data), int(batch.NumRecords)
+				}
+			}
+		}
+	}
+	batches := max(int(s.fetchBytes)/max(bytes, 1), 1) // as large as the largest of this response
+	s.fetchRecords = max(batches*count, 1)
 }
 
 func (s *session) fetchRequest(n int, park time.Duration) *kmsg.ShareFetchRequest {
 	req := kmsg.NewPtrShareFetchRequest()
 	req.GroupID, req.MemberID, req.ShareSessionEpoch = &s.r.sub.Group, &s.r.member, s.epoch
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(park.Milliseconds()), 1, s.fetchBytes
-	req.MaxRecords = int32(min(n, math.MaxInt32))
-	if s.fetchBytes < maxBytes { // not every broker obeys MaxBytes, so allow for records of 1 MiB
-		req.MaxRecords = min(req.MaxRecords, max(s.fetchBytes>>20, 1))
+	if s.fetchBytes < maxBytes {
+		n = min(n, s.fetchRecords)
 	}
+	req.MaxRecords = int32(min(n, math.MaxInt32))
 	req.BatchSize = req.MaxRecords
 	req.ShareAcquireMode = 1 // no more than MaxRecords, even if that splits a batch (KIP-1206)
 	s.r.mu.Lock()

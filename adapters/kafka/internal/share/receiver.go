@@ -134,7 +134,7 @@ func Open(ctx context.Context, c *client.Cluster, producers *producer.Pool, s cl
 	r.limit, _ = deliveryLimit(ctx, c, groupConfig(ctx, c, s.Group))
 	r.deleted = r.findDeleted(ctx)
 	r.life, r.stop = context.WithCancel(context.Background())
-	cl, err := kgo.NewClient(c.Options(
+	cl, err := kgo.NewClient(c.ReceiverOptions(
 		kgo.WithContext(r.life),
 		kgo.WithHooks(c.HealthHook(&r.Monitor, func(kmsg.Key) bool { return false })), // a response may be a refusal, so it doesn't count as contact
 		// The broker releases a member's records when its connection closes (KAF-F-50), so

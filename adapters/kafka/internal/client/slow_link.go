@@ -1,0 +1,61 @@
+package client
+
+import (
+	"context"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// readGap is how long a response that is still arriving at its deadline may pause.
+const readGap = 5 * time.Second
+
+// ReceiverOptions is Options for a client that fetches. Its responses don't time out while bytes
+// arrive. franz-go allows 10 s for a response of any size, and would then repeat the same fetch.
+func (c *Cluster) ReceiverOptions(own ...kgo.Opt) []kgo.Opt {
+	dial := c.Client.OptValue(kgo.Dialer).(func(context.Context, string, string) (net.Conn, error))
+	return append(c.Options(own...),
+		kgo.DialTLSConfig(nil), // dial applies it, and franz-go refuses both options together
+		kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
+			conn, err := dial(ctx, network, address)
+			if err != nil {
+				return nil, err
+			}
+			return &patientSocket{Conn: conn}, nil
+		}))
+}
+
+// patientSocket postpones its read deadline while bytes arrive. A deadline that has passed stays,
+// because franz-go sets such a deadline to interrupt a read.
+type patientSocket struct {
+	net.Conn
+	mu       sync.Mutex
+	deadline time.Time
+}
+
+func (s *patientSocket) Read(b []byte) (int, error) {
+	n, err := s.Conn.Read(b)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if left := time.Until(s.deadline); n > 0 && left > 0 && left < readGap {
+		s.deadline = time.Now().Add(readGap)
+		_ = s.Conn.SetReadDeadline(s.deadline) // if the socket is closed, the next Read fails
+	}
+	return n, err
+}
+
+func (s *patientSocket) SetReadDeadline(t time.Time) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.deadline = t
+	return s.Conn.SetReadDeadline(t)
+}
+
+func (s *patientSocket) SetDeadline(t time.Time) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.deadline = t
+	return s.Conn.SetDeadline(t)
+}
