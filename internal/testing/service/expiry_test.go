@@ -28,6 +28,7 @@ func TestMaintenanceDeletesOnlyFinishedRowsAfterTheWindow(t *testing.T) {
 		_, err := r.DeadLetters().Delete(y.Context(), onceline.DeadLetterFilter{ID: "deleted"})
 		check(y.T, err)
 		y.awaitRows(1, "effects")
+		y.awaitRows(2, "onceline_failed WHERE state = 3") // a row is finished after its effect has committed
 		equal(y.T, "rows with a body", []int{y.count("onceline_failed WHERE length(body) > 0")}, 3)
 
 		time.Sleep(10 * time.Second)
