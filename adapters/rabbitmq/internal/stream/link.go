@@ -22,6 +22,9 @@ const (
 	maxControl = 16 << 20
 	// readStep bounds the initial allocation for a frame, whatever size its header claims.
 	readStep = 4 << 20
+	// writeGrace is how long a write may continue after its context has ended. Interrupting the write
+	// ends the link for all its callers.
+	writeGrace = 100 * time.Millisecond
 )
 
 // frameHandler gets the frames that aren't responses, in the link's reading
@@ -262,8 +265,8 @@ func (l *link) cause() error {
 	return l.err
 }
 
-// send writes frames. If ctx ends during the write, the link ends, because half a frame may
-// be sent.
+// send writes frames, even if ctx has ended. If the write is still blocked writeGrace after the end
+// of ctx, the link ends, because half a frame may be sent. Every error ends the link.
 func (l *link) send(ctx context.Context, frames []byte) error {
 	l.write.Lock()
 	defer l.write.Unlock()
@@ -271,9 +274,6 @@ func (l *link) send(ctx context.Context, frames []byte) error {
 		return errSilent
 	}
 	if ctx.Done() != nil {
-		if err := ctx.Err(); err != nil {
-			return context.Cause(ctx)
-		}
 		defer l.interruptWriteLocked(ctx)()
 	}
 	_, err := l.nc.Write(frames)
@@ -285,13 +285,13 @@ func (l *link) send(ctx context.Context, frames []byte) error {
 	return nil
 }
 
-// interruptWriteLocked makes a write fail when ctx ends. The caller holds l.write until the returned
+// interruptWriteLocked makes a write fail after ctx ends. The caller holds l.write until the returned
 // function has returned. The socket then has no deadline, so ctx can't affect another caller's write.
 func (l *link) interruptWriteLocked(ctx context.Context) (restore func()) {
 	deadlineSet := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
 		defer close(deadlineSet)
-		_ = l.nc.SetWriteDeadline(time.Unix(1, 0))
+		_ = l.nc.SetWriteDeadline(time.Now().Add(writeGrace))
 	})
 	return func() {
 		if stop() {
@@ -338,8 +338,11 @@ func (l *link) forget(q request) {
 	delete(l.waits, q.id)
 }
 
-// sendRequests sends requests in one write.
+// sendRequests sends requests in one write, unless ctx has ended.
 func (l *link) sendRequests(ctx context.Context, frames []byte) error {
+	if ctx.Err() != nil {
+		return fmt.Errorf("%w: %w", errLink, context.Cause(ctx))
+	}
 	if err := l.send(ctx, frames); err != nil {
 		return fmt.Errorf("%w: %w", errLink, err)
 	}

@@ -200,10 +200,13 @@ func (p *publisher) lead(ctx context.Context, c *publishCall) error {
 		if err != nil {
 			return err
 		}
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+
 		if frame := p.buildFrame(); len(frame) > 0 {
 			if err := l.send(ctx, frame); err != nil {
-				l.end(err) // the next link queries how much arrived
-				continue
+				continue // the next link queries how much arrived
 			}
 		}
 		finished, err := p.awaitProgress(ctx, l, c)
