@@ -57,9 +57,12 @@ type Engine struct {
 
 	groups []*Group
 	// handlerConns and tableConns are the engine's shares of the pool. The relay limits itself to a
-	// quarter. A pool of seven or more connections has some left for the application.
+	// quarter. The rest is mostly left for the application.
 	handlerConns *connections
 	tableConns   semaphore
+	// downloadConn and leaseConn are one more connection each, which are rarely in use. So no result
+	// waits for a download, and a lease can be extended while uploads have all of tableConns.
+	downloadConn, leaseConn semaphore
 	// isolation lets only one event run that has repeatedly been interrupted. Otherwise the events
 	// that were in flight with one that crashes the process would crash with it again.
 	isolation semaphore
@@ -74,7 +77,14 @@ type Engine struct {
 // New returns an engine without groups.
 func New(o Options) *Engine {
 	size := cmp.Or(o.DB.SQL.Stats().MaxOpenConnections, 20)
-	return &Engine{Options: o, handlerConns: newConnections(size / 2), tableConns: newSemaphore(size / 6), isolation: newSemaphore(1)}
+	return &Engine{
+		Options:      o,
+		handlerConns: newConnections(size / 2),
+		tableConns:   newSemaphore(size / 6),
+		downloadConn: newSemaphore(1),
+		leaseConn:    newSemaphore(1),
+		isolation:    newSemaphore(1),
+	}
 }
 
 // Start begins to run the groups' stored events. The groups accept deliveries afterwards. When ctx

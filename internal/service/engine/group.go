@@ -73,6 +73,7 @@ type Group struct {
 	steps        batcher[*step]
 	renewals     batcher[*renewal]
 	leaseChanges batcher[*leaseChange]
+	downloads    batcher[*download]
 
 	// delivered has the deliveries in flight, and leased the rows whose lease this replica holds.
 	delivered, leased markerSet
@@ -144,7 +145,8 @@ func (e *Engine) newGroup(s Settings) *Group {
 	g.additions = batcher[*addition]{conns: e.tableConns, run: g.addRows}
 	g.steps = batcher[*step]{conns: e.tableConns, run: g.advance}
 	g.renewals = batcher[*renewal]{conns: e.tableConns, run: g.renew}
-	g.leaseChanges = batcher[*leaseChange]{conns: e.tableConns, run: g.changeLeases}
+	g.leaseChanges = batcher[*leaseChange]{conns: e.leaseConn, run: g.changeLeases}
+	g.downloads = batcher[*download]{conns: e.downloadConn, run: g.downloadMessages}
 	return g
 }
 

@@ -17,6 +17,8 @@ const (
 	// cancelGrace is how long a call may continue after a shutdown has cancelled it, before its lease
 	// is restored.
 	cancelGrace = time.Second
+	// keptLease is the minimum length of a lease that [Group.keepLease] has renewed.
+	keptLease = 20 * time.Second
 	// maxExtensions limits the tries to get a lease that covers a whole attempt.
 	maxExtensions = 3
 )
@@ -82,6 +84,23 @@ func (g *Group) coverTimeout(h *Handler, row *failed.Row) bool {
 		row.Lease = lease
 	}
 	return true
+}
+
+// keepLease renews a row's lease whenever half of the remaining time has passed, until ended is closed.
+// No handler may run for the row in that time. It returns errLeaseLost or nil, and retries after other errors.
+func (g *Group) keepLease(row *failed.Row, ended <-chan struct{}) error {
+	lease := max(row.Lease, keptLease)
+	for !endsBefore(ended, time.After(max(time.Until(row.LeaseEnd())/2, pollInterval))) {
+		began := time.Now()
+		switch err := g.changeLease(row, lease); err {
+		case nil:
+			row.LeasedAt = began
+			row.Lease = lease
+		case errLeaseLost:
+			return err
+		}
+	}
+	return nil
 }
 
 // shortenLeaseOnStop accompanies an external call until ended is closed. A process that is stopping may

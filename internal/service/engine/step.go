@@ -21,6 +21,15 @@ func (*step) size() int { return 0 }
 
 // recordAndLease performs a step, and returns the row that it has leased, or nil.
 func (g *Group) recordAndLease(request failed.Step) *failed.Row {
+	// The step may wait for an upload that has a key of its batch, or its connection. Only the lease
+	// keeps other replicas from repeating a successful call in that time.
+	if request.Succeeded {
+		ended := make(chan struct{})
+		defer close(ended)
+		leased := *request.Row
+		g.e.running.Go(func() { _ = g.keepLease(&leased, ended) }) // the step reports a lost lease
+	}
+
 	s := &step{Step: request}
 	g.steps.do(s)
 	next, err := s.Next, s.err

@@ -155,6 +155,14 @@ var (
 // attemptLeased makes the attempt of a row that has just been leased, and returns the step that
 // records it. If w is not acquired, it is for the time of the attempt.
 func (g *Group) attemptLeased(w *worker, row *failed.Row) failed.Step {
+	if row.Unread > 0 {
+		if err := g.downloadMessage(w, row); !g.mayLease() {
+			return failed.Step{Row: row}
+		} else if err != nil {
+			return g.abandon(row, err)
+		}
+	}
+
 	if s, ok := g.identify(row); ok {
 		return s
 	}

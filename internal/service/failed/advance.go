@@ -28,7 +28,7 @@ type Step struct {
 	// The other fields are the results of Advance.
 
 	Status Status
-	// Next is the row that was leased, or nil.
+	// Next is the row that was leased, or nil. A large message needs [Table.Download].
 	Next *Row
 	// Successor, if not nil, is the next row of Row's key. It is now due for its first attempt.
 	Successor *dedup.Marker
@@ -85,9 +85,8 @@ const Never time.Duration = 1<<63 - 1
 // on the number of steps. It returns the time until the first row that it knows to be due next.
 // If a step has [WantDue], that covers all of the consumer's rows that are due within two seconds.
 //
-// With [dedup.ErrCommitUnknown], the steps' results may or may not be committed. If only the read of
-// large messages fails, they are committed. In both cases a leased row may lack its message. After any
-// other error the results are zero.
+// With [dedup.ErrCommitUnknown], the steps' results may or may not be committed. A leased row may then
+// lack its message. After any other error the results are zero.
 func (t *Table) Advance(ctx context.Context, turn Turn) (nextDue time.Duration, err error) {
 	clearResults := func() {
 		for _, s := range turn.Steps {
@@ -116,7 +115,7 @@ func (t *Table) Advance(ctx context.Context, turn Turn) (nextDue time.Duration, 
 		}
 		return Never, err
 	}
-	return a.nextDue, a.readLargeMessages(ctx)
+	return a.nextDue, nil
 }
 
 // advance is the state of one transaction of [Table.Advance].
@@ -139,9 +138,7 @@ type advance struct {
 	holds             []newRow
 	successors        []head // blocked rows that become scheduled, unless they are leased
 	leased            map[dedup.Marker]*Row
-	token             int64 // the token of the leased rows
 
-	unread  map[dedup.Marker]*Row // the leased rows that lack their message
 	nextDue time.Duration
 }
 
@@ -352,10 +349,10 @@ func (a *advance) leaseStatements() (statements []sqlstore.Statement) {
 		return nil
 	}
 	t := a.t
-	a.token = rand.Int64()
+	token := rand.Int64()
 	byLease := map[time.Duration][]dedup.Marker{}
 	for marker, r := range a.leased {
-		r.token = a.token
+		r.token = token
 		r.Lease = limitDelay(a.Lease(r))
 		byLease[r.Lease] = append(byLease[r.Lease], marker)
 	}
@@ -363,7 +360,7 @@ func (a *advance) leaseStatements() (statements []sqlstore.Statement) {
 	for lease, markers := range byLease {
 		b := t.build()
 		statements = append(statements, b.statement("UPDATE "+t.by(markerIndex)+" SET "+sqlFront+", due = "+b.after(lease)+
-			", token = "+b.number(a.token)+", starts = starts + 1 WHERE marker "+b.inMarkers(markers)))
+			", token = "+b.number(token)+", starts = starts + 1 WHERE marker "+b.inMarkers(markers)))
 	}
-	return append(statements, a.smallMessages())
+	return append(statements, a.leasedMessages())
 }

@@ -2,7 +2,7 @@ package failed
 
 import (
 	"context"
-	"fmt"
+	"database/sql"
 	"maps"
 	"slices"
 
@@ -10,45 +10,59 @@ import (
 	"github.com/onceline/onceline/internal/sqlstore"
 )
 
-// maxLockedDownload limits the bytes of the messages that [Table.Advance] reads before its commit.
-// More could outlast [idleTimeout] on the [slowestLink].
+// maxLockedDownload limits the bytes of the messages that [Table.Advance] reads. More could outlast
+// [idleTimeout] on the [slowestLink].
 const maxLockedDownload = 3 * slowestLink
 
-// smallMessages returns the query for the leased messages that fit into their share of
-// [maxLockedDownload]. The others remain in a.unread.
-func (a *advance) smallMessages() sqlstore.Statement {
-	a.unread = maps.Clone(a.leased)
+// leasedMessages returns the query for the leased messages. It leaves out the headers and the body of
+// a message that exceeds its share of [maxLockedDownload].
+func (a *advance) leasedMessages() sqlstore.Statement {
+	const sqlSize = "length(headers) + length(body)"
+	share := maxLockedDownload / len(a.leased)
 	b := a.t.build()
-	return a.unreadMessages(b, "length(headers) + length(body) <= "+b.number(int64(maxLockedDownload/len(a.leased))))
-}
-
-// readLargeMessages reads the remaining messages after the commit. A step loses its row if the lease
-// has ended in the meantime, and another process has changed the row.
-func (a *advance) readLargeMessages(ctx context.Context) error {
-	if len(a.unread) == 0 {
-		return nil
+	ifSmall := func(column string) string {
+		return "CASE WHEN " + sqlSize + " <= " + b.number(int64(share)) + " THEN " + column + " ELSE '' END"
 	}
-	b := a.t.build()
-	if err := a.t.read(ctx, a.unreadMessages(b, "token = "+b.number(a.token))); err != nil {
-		return fmt.Errorf("read the leased messages: %w", err)
-	}
+	query := "SELECT marker, " + sqlSize + ", id, ordering_key, published, " + ifSmall("headers") + ", " + ifSmall("body") +
+		" FROM " + a.t.by(markerIndex) + " WHERE marker " + b.inMarkers(slices.Collect(maps.Keys(a.leased)))
 
-	for _, s := range a.Steps {
-		if s.Next != nil && a.unread[s.Next.marker] != nil {
-			s.Next = nil
+	var marker dedup.Marker
+	var size int
+	var m storedMessage
+	return b.query(query, append([]any{markerColumn{&marker}, &size}, m.fields()...), func() {
+		r := a.leased[marker]
+		r.Message = m.message()
+		if size > share {
+			r.Unread = size
 		}
-	}
-	return nil
+	})
 }
 
-// unreadMessages returns the query that reads the unread messages that meet a condition of b.
-func (a *advance) unreadMessages(b *builder, condition string) sqlstore.Statement {
+// Download reads the messages of leased rows, and locks nothing. It clears [Row].Unread of each row that
+// it has read, even if it fails afterwards. It skips a row that another attempt or an operator has taken.
+func (t *Table) Download(ctx context.Context, rows []*Row) error {
+	byMarker := map[dedup.Marker]*Row{}
+	var tokens []int64
+	for _, r := range rows {
+		byMarker[r.marker] = r
+		tokens = append(tokens, r.token)
+	}
+
 	var marker dedup.Marker
 	var m storedMessage
-	query := "SELECT marker, " + messageColumns + " FROM " + a.t.by(markerIndex) + " WHERE " + condition +
-		" AND marker " + b.inMarkers(slices.Collect(maps.Keys(a.unread)))
-	return b.query(query, append([]any{markerColumn{&marker}}, m.fields()...), func() {
-		a.leased[marker].Message = m.message()
-		delete(a.unread, marker)
+	b := t.build()
+	text := "SELECT marker, " + messageColumns + " FROM " + t.by(markerIndex) + " WHERE marker " + b.inMarkers(markersOf(rows)) + " AND token " + b.inNumbers(tokens)
+	query := b.query(text, append([]any{markerColumn{&marker}}, m.fields()...), func() {
+		r := byMarker[marker]
+		r.Message = m.message()
+		r.Unread = 0
+	})
+
+	if t.dialect != sqlstore.Postgres {
+		return t.read(ctx, query)
+	}
+	// Table.read would send the query with the commit, whose timeout doesn't allow for a download.
+	return t.db.Transact(ctx, func(tx *sql.Tx) error {
+		return t.store.Session(tx).Run(ctx, append(t.store.IndexesOnly(), query)...)
 	})
 }

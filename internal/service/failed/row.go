@@ -33,6 +33,8 @@ type Row struct {
 	// Reason is the stored reason of the last failure or postponement. It is only set in a row that
 	// [Table.Advance] has leased, and it outlasts a dead letter's retry.
 	Reason string
+	// Unread, if positive, is the size of the headers and the body, which [Table.Advance] has left out.
+	Unread int
 
 	consumer string
 	marker   dedup.Marker

@@ -14,14 +14,17 @@ import (
 // shorter than the time that a lease allows for recording a result.
 const idleTimeout = 3 * time.Second
 
-// slowestLink is the speed that the idle timeout allows for, in bytes of content a second. Hexadecimal
+// slowestLink is the speed that the timeouts allow for, in bytes of content a second. Hexadecimal
 // text doubles the bytes on the wire.
 const slowestLink = 32 << 10
+
+// TransferTime returns the time that a timeout allows for transferring size bytes of content.
+func TransferTime(size int) time.Duration { return time.Duration(size/slowestLink) * time.Second }
 
 // idleTimeoutFor returns the idle timeout of a transaction that transfers size bytes. PostgreSQL counts
 // an upload as idle time. Every server counts a download, once the result is in the network's buffers.
 func idleTimeoutFor(size int) time.Duration {
-	return idleTimeout + time.Duration(size/slowestLink)*time.Second
+	return idleTimeout + TransferTime(size)
 }
 
 // Transact runs f in a transaction of the store, and retries after a deadlock or a lock timeout.

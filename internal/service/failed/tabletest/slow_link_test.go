@@ -65,7 +65,10 @@ func TestSlowLinkLeasesALargeMessageBesideASmallOne(t *testing.T) {
 			must(d.store(d.Context(), consumer, &failed.Addition{Row: row}))(d.T)
 			steps = append(steps, &failed.Step{Want: failed.WantMarker, Marker: row.Marker()})
 		}
-		check(d.T, d.newSlowReplica().advance(d.Context(), consumer, steps...))
+		slow := d.newSlowReplica()
+		check(d.T, slow.advance(d.Context(), consumer, steps...))
+		equal(d.T, "the unread bytes", []int{steps[0].Next.Unread, steps[1].Next.Unread}, slowSize, 0)
+		check(d.T, slow.table.Download(d.Context(), []*failed.Row{steps[0].Next}))
 		equal(d.T, "the sizes", []int{len(steps[0].Next.Body), len(steps[1].Next.Body)}, slowSize, 10)
 	}, "postgres", "mysql")
 }
@@ -75,9 +78,9 @@ func TestLargeMessageIsNotReturnedIfItsLeaseIsLostBeforeItIsRead(t *testing.T) {
 		row := newRow("a1")
 		row.Body = make([]byte, slowSize)
 		must(d.store(d.Context(), consumer, &failed.Addition{Row: row}))(d.T)
-		d.exec("CREATE TRIGGER take AFTER UPDATE OF starts ON onceline_failed BEGIN UPDATE onceline_failed SET token = 1; END")
-		if d.leaseDue() != nil {
-			d.Error("the step has a row whose lease is lost")
-		}
-	}, "sqlite")
+		leased := d.leaseDue()
+		d.exec("UPDATE onceline_failed SET token = 1")
+		check(d.T, d.table.Download(d.Context(), []*failed.Row{leased}))
+		equal(d.T, "the read and unread bytes", []int{len(leased.Body), leased.Unread}, 0, slowSize)
+	})
 }
