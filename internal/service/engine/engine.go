@@ -57,7 +57,7 @@ type Engine struct {
 
 	groups []*Group
 	// handlerConns and tableConns are the engine's shares of the pool. The relay limits itself to a
-	// quarter. The rest is mostly left for the application.
+	// quarter. A pool of seven or more connections has some left for the application.
 	handlerConns *connections
 	tableConns   semaphore
 	// downloadConn and leaseConn are one more connection each, which are rarely in use. So no result
@@ -74,10 +74,13 @@ type Engine struct {
 	running   sync.WaitGroup
 }
 
+// smallPool is the largest pool in which a connection for downloads could be the application's last one.
+const smallPool = 12
+
 // New returns an engine without groups.
 func New(o Options) *Engine {
 	size := cmp.Or(o.DB.SQL.Stats().MaxOpenConnections, 20)
-	return &Engine{
+	e := &Engine{
 		Options:      o,
 		handlerConns: newConnections(size / 2),
 		tableConns:   newSemaphore(size / 6),
@@ -85,6 +88,10 @@ func New(o Options) *Engine {
 		leaseConn:    newSemaphore(1),
 		isolation:    newSemaphore(1),
 	}
+	if size <= smallPool {
+		e.downloadConn = e.tableConns
+	}
+	return e
 }
 
 // Start begins to run the groups' stored events. The groups accept deliveries afterwards. When ctx

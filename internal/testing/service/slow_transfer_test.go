@@ -24,7 +24,7 @@ func (y *system) beforeDownloads(hook func() error) {
 		}
 		return nil
 	}})
-	y.config.DB.SetMaxOpenConns(8)
+	y.config.DB.SetMaxOpenConns(20)
 }
 
 // startFailingOnce starts a replica with leases of 7 s, whose calls fail in their first attempt.
