@@ -108,9 +108,10 @@ func (r *receiver) adjustLinkLimit(p *poll, received int, err error) {
 	took := time.Since(p.began)
 	switch {
 	case errors.Is(err, slowlink.ErrTooSlow):
-		// The first time, the connection may have failed. After that, a replay would only repeat the
-		// large response.
-		if !r.linkLimit.Shrink() {
+		r.linkLimit.Shrink()
+		// A poll is replayed, because its connection may have failed. If the replay's download times
+		// out too, another replay would only repeat the large response.
+		if !p.replays.IsZero() {
 			p.attempt = ""
 		}
 	case received > 0 && took >= max(r.q.Lease, 2*p.wait): // the shortest lease equals a wait
