@@ -19,7 +19,7 @@ const (
 	// handshakeGrace bounds how long an unwanted attach continues.
 	handshakeGrace = 3 * time.Second
 
-	// handshakePoll is how often an unwanted accept checks whether it may be cancelled.
+	// handshakePoll is the interval of the checks for the end of an accept's handshake.
 	handshakePoll = 2 * time.Millisecond
 )
 

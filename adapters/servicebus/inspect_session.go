@@ -6,11 +6,13 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/Azure/azure-sdk-for-go/sdk/messaging/azservicebus"
 
 	"github.com/onceline/onceline/adapters/internal/holdscan"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
 const (
@@ -86,10 +88,13 @@ func (s *sessionScanner) acceptNext(ctx context.Context) error {
 		return broker.Errorf(broker.ErrIncomplete, nil,
 			"scan dead letters of %s: a scan can hold at most %d sessions that it doesn't empty; redrive or delete some first", s.name, maxScannedSessions)
 	}
+	begun := time.Now()
 	if s.pending == nil {
-		s.pending = s.acceptor.startAccept(s.c.client, s.c.sockets, nil)
+		s.requestSession(ctx)
 	}
-	waiting, cancel := context.WithTimeout(ctx, 2*scanWait) // the attach takes a dozen round trips
+
+	// The rest of an accept takes fewer round trips than its handshake.
+	waiting, cancel := context.WithDeadline(ctx, begun.Add(2*max(time.Since(begun), scanWait)))
 	defer cancel()
 	l := s.pending
 	err := l.ready.wait(waiting)
@@ -109,6 +114,20 @@ func (s *sessionScanner) acceptNext(ctx context.Context) error {
 	defer s.mu.Unlock()
 	s.locked[l] = true
 	return nil
+}
+
+// requestSession sets pending to a new accept, and waits for the end of its handshake. It doesn't wait
+// on a client that was given to [New], whose handshakes can't be seen.
+func (s *sessionScanner) requestSession(ctx context.Context) {
+	w := s.c.sockets
+	before := w.requestedSessions()
+	s.pending = s.acceptor.startAccept(s.c.client, w, nil)
+	if w == nil {
+		return
+	}
+	accept := s.pending.ready
+	for w.requestedSessions() == before && accept.ctx.Err() == nil && sleep.Until(ctx, handshakePoll, accept.done) {
+	}
 }
 
 func (s *sessionScanner) readCurrent(ctx context.Context) ([]*azservicebus.ReceivedMessage, error) {

@@ -51,7 +51,9 @@ type receiveLink struct {
 	peeking atomic.Bool // a peek is in progress
 	goBlind func()      // stops the receiver from peeking for a while
 
-	trip    time.Duration                   // how long the first message took; 0: it hasn't arrived
+	emptyAfter time.Duration // replaces firstWait once takeFirst has had a renewal's response; 0 until then
+
+	trip    time.Duration                   // how long the first message took, up to firstWait; 0: it hasn't arrived
 	rest    []*azservicebus.ReceivedMessage // the buffer: messages that have arrived but were not yet returned
 	backlog int                             // consecutive messages that arrived without delay
 	top     int64                           // the highest sequence number that arrived

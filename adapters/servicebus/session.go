@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -17,12 +18,15 @@ const (
 	// acceptWait is how long one try to accept a session waits if there is none.
 	acceptWait = 20 * time.Second
 
+	// minAcceptWait is how long the service waits for a session if the handshake has used up acceptWait.
+	minAcceptWait = 2 * time.Second
+
 	// maxParked limits the parked sessions. A session is parked if it has no new messages,
 	// but must be kept because it has deliveries in flight.
 	maxParked  = 32
 	parkedWait = 5 * time.Millisecond
 
-	// firstWait bounds how long a session's first message takes to arrive. The service
+	// firstWait is the time after which a session's first message is overdue. The service
 	// grants no empty session, but its messages may have expired.
 	firstWait = 5 * time.Second
 )
@@ -69,25 +73,41 @@ func (r *receiver) keepLock(ctx context.Context, b *receiveLink) {
 	}
 }
 
-// takeSession renews the session's lock if needed, and returns up to most of its messages. It
-// waits up to firstWait for a session's first message. For later messages it waits for the
-// SessionIdle time, or longer on a slow network.
+// takeSession renews the session's lock if needed, and returns up to most of its messages. After
+// the session's first message, it waits for the SessionIdle time, or longer on a slow network.
 func (r *receiver) takeSession(ctx context.Context, b *receiveLink, most int) []*azservicebus.ReceivedMessage {
 	r.keepLock(ctx, b)
 	if ctx.Err() != nil {
 		return nil
 	}
-	limit := max(r.c.opts.sessionIdle, 4*b.trip)
 	if b.trip == 0 {
-		limit = firstWait
+		return r.takeFirst(ctx, b, most)
 	}
+	return r.take(ctx, b, most, max(r.c.opts.sessionIdle, 4*b.trip))
+}
+
+// takeFirst waits for a session's first message. If that is overdue, the session may be empty, or
+// the message may still be downloading. A renewal decides, because its response follows the message.
+func (r *receiver) takeFirst(ctx context.Context, b *receiveLink, most int) []*azservicebus.ReceivedMessage {
 	begun := time.Now()
 	if b.pull != nil {
 		begun = b.pull.begun
 	}
-	ms := r.take(ctx, b, most, limit)
-	if b.trip == 0 && len(ms) > 0 {
-		b.trip = max(time.Since(begun), 1)
+	ms := r.take(ctx, b, most, cmp.Or(b.emptyAfter, firstWait))
+	if len(ms) == 0 && b.emptyAfter == 0 {
+		err := r.renewSession(ctx, b, begun.Add(firstWait))
+		if errors.Is(err, errNoAnswer) {
+			b.end(fmt.Errorf("wait for a session's first message (the link may be too slow for it): %w", err))
+		}
+		if ctx.Err() != nil || b.ctx.Err() != nil {
+			return nil
+		}
+		b.emptyAfter = time.Since(begun) + grace // the SDK still has to decode the message
+		ms = r.take(ctx, b, most, b.emptyAfter)
+	}
+
+	if len(ms) > 0 {
+		b.trip = min(max(time.Since(begun), 1), firstWait)
 	}
 	return ms
 }
@@ -145,15 +165,10 @@ func (r *receiver) accept(ctx context.Context) error {
 // startAccept starts accepting the next session on a client. If closed is not nil, it is
 // called after the link has closed.
 func (r *receiver) startAccept(client *azservicebus.Client, w *sockets, closed func()) *link {
-	mark := w.reads()
 	accept := func(ctx context.Context) (closer, error) {
 		ctx, done := w.shieldHandshake(ctx, true)
 		defer done()
-		s, err := r.attachSession(ctx, client)
-		if errors.Is(err, errNoSession) && w != nil && w.reads() == mark {
-			err = errNoAnswer
-		}
-		return s, err
+		return r.attachSession(ctx, client)
 	}
 
 	// An extra client has one accept at a time. On the caller's client, the end of a handshake can't
@@ -195,11 +210,23 @@ func (r *receiver) accepted(l *link, err error) (*receiveLink, error) {
 	return b, nil
 }
 
+// acceptDeadline is a context that has a deadline but doesn't end at it. The SDK sends the remaining
+// time to the service, as the time to wait for a session (SB-F-709).
+type acceptDeadline struct {
+	context.Context
+	at time.Time
+}
+
+// Deadline stays at least minAcceptWait ahead, because the SDK also applies it to each write (SB-F-55).
+func (a acceptDeadline) Deadline() (time.Time, bool) {
+	return time.Now().Add(max(time.Until(a.at), minAcceptWait)), true
+}
+
+// attachSession accepts the next session. It returns errNoSession only if the service has responded
+// that there is none. A timeout of the client can't show that, because the handshake may be slow.
 func (r *receiver) attachSession(ctx context.Context, client *azservicebus.Client) (closer, error) {
-	// The SDK passes this deadline to the service as the time to wait.
-	ctx, cancel := context.WithTimeout(ctx, acceptWait)
-	defer cancel()
-	deadline, _ := ctx.Deadline()
+	deadline := time.Now().Add(acceptWait)
+	ctx = acceptDeadline{ctx, deadline}
 	var s *azservicebus.SessionReceiver
 	var err error
 	if r.src.queue != "" {
@@ -210,7 +237,7 @@ func (r *receiver) attachSession(ctx context.Context, client *azservicebus.Clien
 	switch {
 	case err == nil:
 		return s, nil
-	case (cancelled(err) || condition(err) == condTimeout) && time.Until(deadline) < acceptWait/4:
+	case condition(err) == condTimeout && time.Until(deadline) < acceptWait/4:
 		return nil, errNoSession
 	}
 	return nil, err

@@ -24,7 +24,6 @@ type sockets struct {
 
 	interruptions   atomic.Uint64 // links, AMQP sessions and connections that have ended
 	failures        atomic.Uint64 // those of them that the service ended with an error
-	received        atomic.Uint64 // reads that returned data
 	sessionRequests atomic.Uint64 // attach frames that requested a session
 	resends         resendGuard
 
@@ -145,12 +144,12 @@ func (w *sockets) errorEnds() uint64 {
 	return w.failures.Load()
 }
 
-// reads counts the reads that returned data.
-func (w *sockets) reads() uint64 {
+// requestedSessions counts the accepts that have finished their handshake.
+func (w *sockets) requestedSessions() uint64 {
 	if w == nil {
 		return 0
 	}
-	return w.received.Load()
+	return w.sessionRequests.Load()
 }
 
 // closeUnless closes the current connection unless done is closed within limit. That is
@@ -209,7 +208,6 @@ func (w *socket) Read(b []byte) (int, error) {
 	_ = w.Conn.SetReadDeadline(time.Now().Add(silenceLimit)) // the SDK's own timeout is a minute
 	n, err := w.Conn.Read(b)
 	if n > 0 {
-		w.of.received.Add(1)
 		ends, errorEnds, heartbeats := w.frames.scan(b[:n])
 		w.of.interruptions.Add(ends)
 		w.of.failures.Add(errorEnds)
