@@ -302,3 +302,13 @@ func addMaxDeliveries(r *rig, e broker.Entity) string {
 	at.Ensure(r, r.connect(r.network.DialContext), before)
 	return errorOr(r.observer.Ensure(r.Context(), e), "accepted")
 }
+
+// declaresDeliveryLimit reads the adapter's boundary, which the conformance suite tests with crashes.
+func declaresDeliveryLimit(r *rig, e broker.Entity) string {
+	at.Ensure(r, r.observer, e)
+	err := broker.Require(r.Context(), r.observer, e, broker.DeliveryLimit)
+	if errors.Is(err, broker.ErrUnsupported) {
+		return "no"
+	}
+	return errorOr(err, "yes")
+}

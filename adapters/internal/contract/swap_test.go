@@ -105,6 +105,18 @@ var swapMatrix = []swapRow{
 		except: cells{"servicebus": {"10", "MaxDeliveries"}},
 	},
 	{
+		name: "crash-limit", title: "`MaxDeliveries` stops a message that crashes the process, according to `Require`",
+		run: declaresDeliveryLimit, usual: "yes",
+		except: cells{"kafka": {result: "no"}},
+		claim:  boundary.DeliverDeadLetterAfterMax,
+	},
+	{
+		name: "crash-limit-ordered", title: "… with `Ordered`",
+		change: withOrdered, run: declaresDeliveryLimit, usual: "yes",
+		except:      cells{"kafka": {result: "no"}, "servicebus": {result: "no"}, "rabbitmq": {"yes", "ordered-window"}},
+		onlyInTable: true,
+	},
+	{
 		name: "restart", title: "A restart repeats handled messages while another one fails",
 		run: restartRepeatsHandledMessages, usual: "no",
 		except: cells{"kafka": {"yes", "not committed"}},
