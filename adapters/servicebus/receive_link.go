@@ -245,6 +245,15 @@ func (b *receiveLink) expired(now time.Time) bool {
 	return false
 }
 
+// expectAgain marks the session's message seq as nacked, unless its next delivery has already arrived.
+func (b *receiveLink) expectAgain(seq int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.open[seq] {
+		b.nacked[seq] = true
+	}
+}
+
 // track records whether the session's message seq is unsettled (open), nacked or neither. It
 // reports whether the message was unsettled before.
 func (b *receiveLink) track(seq int64, open, nacked bool) (wasOpen bool) {

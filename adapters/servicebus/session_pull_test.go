@@ -10,6 +10,8 @@ import (
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/internal/bubbletest"
+	"github.com/onceline/onceline/internal/testing/testctx"
+	"github.com/onceline/onceline/localstack/fault"
 	emulator "github.com/onceline/onceline/localstack/servicebus"
 )
 
@@ -86,6 +88,28 @@ func TestDeadLetteredHeadDoesNotStallItsSession(t *testing.T) {
 		at.WantStates(t, at.Settle(t, r, broker.Nack, *at.ReceiveOne(t, r)), broker.Confirmed)
 		if ds := at.TryReceive(t, r, 1, 100*at.RoundTrip); len(ds) != 1 || ds[0].ID != "1" {
 			t.Errorf("got %q", at.IDs(ds))
+		}
+	})
+}
+
+// A streaming receiver renews its sessions' locks, so only the adapter can end an expired lease.
+func TestRepeatedNackLetsTheRedeliverysLeaseExpire(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		n, _, _, p, r := ends(t, ordered, func(e *broker.Entity) { e.Lease = 10 * time.Second })
+		broker.StreamerOf(r).StartStream()
+		at.Publish(t, p, keyed("a", "k"), keyed("b", "k"))
+		ds := at.Receive(t, r, 2) // b keeps the session from being released
+
+		lost := n.inject(t, fault.Fault{Op: fault.Settle, Kind: fault.LoseResponse, Times: 1})
+		_, err := ds[0].Nack(testctx.Until(t, lost.WaitHit), 0)
+		at.WantErr(t, err, broker.ErrUnknownOutcome)
+		at.ReceiveOne(t, r)
+		_, err = ds[0].Nack(t.Context(), 0)
+		at.WantErr(t, err, errGone)
+		at.Ack(t, ds[1])
+
+		if again := at.TryReceive(t, r, 1, time.Minute); len(again) != 1 || again[0].ID != "a" {
+			t.Errorf("the unsettled redelivery was followed by %v, want a again", again)
 		}
 	})
 }

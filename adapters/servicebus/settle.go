@@ -187,7 +187,7 @@ func (d *disposal) run(ctx context.Context) error {
 	}
 	if d.doubtful && b.gone(ctx, d.h.message()) {
 		// If the peek has missed the message, later ones must not overtake it.
-		b.track(sequence(d.h.message()), false, true)
+		b.expectAgain(sequence(d.h.message()))
 		return errGone
 	}
 	return d.attempt(ctx, b.link, beforeRetry, tokenOf(d.h.message()))
