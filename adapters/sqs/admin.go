@@ -48,6 +48,7 @@ type queueSpec struct {
 	policy        string        // also only for a new queue
 
 	topic, group string // the portable names that map to this queue, if any
+	fanOut       bool   // the entity states that its topic has groups
 }
 
 func (w queueSpec) String() string { return w.name(w.fifo) }
@@ -168,7 +169,7 @@ func (c *conn) specsOf(e broker.Entity, r ref, fifo bool) (w queueSpec, dead *qu
 	if err := checkSettings(e, fifo); err != nil {
 		return w, nil, err
 	}
-	w = queueSpec{ref: r, fifo: fifo, groupScope: fifo && c.opts.highThroughput, lease: e.Lease,
+	w = queueSpec{ref: r, fifo: fifo, fanOut: e.FanOut, groupScope: fifo && c.opts.highThroughput, lease: e.Lease,
 		maxMessage: messageLimit(e.MaxBody), maxDeliveries: e.MaxDeliveries, group: e.Group}
 	if e.Durable {
 		w.retention = longestRetention

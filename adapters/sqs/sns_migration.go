@@ -2,17 +2,19 @@ package sqs
 
 import (
 	"context"
+	"path"
 	"strings"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
 	awssqs "github.com/aws/aws-sdk-go-v2/service/sqs"
 
 	"github.com/onceline/onceline/broker"
 )
 
 // A topic has different queues with and without fanout=sns, so programs that disagree on that
-// parameter don't get each other's messages. The checks in this file warn of that. They use only
-// the actions that Ensure uses anyway, and are skipped if a lookup fails.
+// parameter don't get each other's messages. The checks in this file warn of that. They are
+// skipped if a lookup fails, so Ensure needs no permission for them.
 
 // otherQueueTimeout bounds the lookups of one check.
 const otherQueueTimeout = 5 * time.Second
@@ -34,9 +36,9 @@ func (c *conn) warnOfPlainQueue(ctx context.Context, e broker.Entity) {
 	}
 }
 
-// warnOfFanOutQueue warns if the group of w, a new queue without SNS, already has a queue behind SNS.
+// warnOfFanOutQueue warns if the topic of w, a new queue without SNS, already has a queue behind SNS.
 func (c *conn) warnOfFanOutQueue(ctx context.Context, w queueSpec) {
-	if c.topics != nil || w.group == "" {
+	if c.topics != nil || w.group == "" && !w.fanOut {
 		return
 	}
 	topic, err := c.parse("sns", w.topic, maxTopicName)
@@ -44,10 +46,35 @@ func (c *conn) warnOfFanOutQueue(ctx context.Context, w queueSpec) {
 		return
 	}
 
-	if q := c.findEnsuredQueue(ctx, groupQueue(topic, w.group), w.topic); q != nil && q.policyNamesSNS() {
-		c.mismatches.Reportf(&c.Monitor, "sqs: created the queue %s for group %s, but programs with fanout=sns use the queue %s, and the two share no messages; "+
-			"add fanout=sns to the URL, and drain and delete the new queue", w, w.group, q.Name)
+	ctx, cancel := context.WithTimeout(ctx, otherQueueTimeout)
+	defer cancel()
+	for _, r := range c.groupQueues(ctx, topic, w.group) {
+		if q := c.findEnsuredQueue(ctx, r, w.topic); q != nil && q.policyNamesSNS() {
+			c.mismatches.Reportf(&c.Monitor, "sqs: created the queue %s for topic %s, but programs with fanout=sns use the queue %s, and the two share no messages; "+
+				"add fanout=sns to the URL, and drain and delete the new queue", w, w.topic, q.Name)
+			return
+		}
 	}
+}
+
+// groupQueues returns the queue that a group has with fanout=sns. Without a group, it lists the first
+// queues whose names fit a group of the topic.
+func (c *conn) groupQueues(ctx context.Context, topic ref, group string) (queues []ref) {
+	r := groupQueue(topic, group)
+	if group != "" {
+		return []ref{r}
+	}
+
+	out, err := c.admin.ListQueues(ctx, &awssqs.ListQueuesInput{QueueNamePrefix: &r.base, MaxResults: aws.Int32(10)})
+	if err != nil {
+		return nil
+	}
+	for _, url := range out.QueueUrls {
+		if r, err := c.queueRef(path.Base(url)); err == nil {
+			queues = append(queues, r)
+		}
+	}
+	return queues
 }
 
 // findEnsuredQueue returns the queue r if its tags show that Ensure has created or adopted it, and

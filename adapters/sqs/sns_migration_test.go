@@ -26,7 +26,7 @@ func TestEnsureWarnsIfProgramsDisagreeOnFanOut(t *testing.T) {
 		})
 		inCloud(t, func(t *testing.T, s cloud) { // a publisher that names no group omits it
 			at.WantEnsureWarnings(t, s.dial("fanout=sns"), billing)
-			at.Ensure(t, s.dial(""), broker.Entity{Topic: billing.Topic})
+			at.WantEnsureWarnings(t, s.dial(""), broker.Entity{Topic: billing.Topic, FanOut: true}, "use the queue shop-orders_billing")
 			at.WantEnsureWarnings(t, s.dial("fanout=sns"), billing, "every publisher")
 		})
 	}
@@ -41,6 +41,9 @@ func TestOtherQueuesWithTheTopicsNameCauseNoWarning(t *testing.T) {
 		at.WantEnsureWarnings(t, c, broker.Entity{Topic: "foreign", Group: "billing"})
 		at.WantEnsureWarnings(t, c, broker.Entity{Topic: "shop-orders", Group: "billing"})
 		at.WantEnsureWarnings(t, c, broker.Entity{Topic: "subscribed", Subscription: "subscribed"})
+
+		at.Ensure(t, c, broker.Entity{Topic: "payments_eu", Group: "billing"})
+		at.WantEnsureWarnings(t, s.dial(""), broker.Entity{Topic: "payments", FanOut: true})
 	})
 }
 
