@@ -340,3 +340,11 @@ func TestCallThatIgnoresItsContextIsNamedAsTheCause(t *testing.T) {
 		t.Errorf("%s: %s", f.Verdict, f.Reason)
 	}
 }
+
+func TestWorkloadReportsAPanicWithItsStack(t *testing.T) {
+	q := quirks{settle: func(context.Context, broker.Receiver, []broker.Settlement) error { panic("a bug in Settle") }}
+	f := q.test(t, boundary.DeliverContract)
+	if f.Verdict != report.Failed || !strings.Contains(f.Reason, "a bug in Settle") || !strings.Contains(f.Reason, "quirkyReceiver.Settle") {
+		t.Errorf("%s: %s", f.Verdict, f.Reason)
+	}
+}

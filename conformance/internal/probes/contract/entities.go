@@ -7,6 +7,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/conformance/internal/bench"
+	"github.com/onceline/onceline/conformance/report"
 	"github.com/onceline/onceline/internal/sleep"
 )
 
@@ -119,6 +120,7 @@ func (w *workload) administer(ctx context.Context, c broker.Conn) error {
 	}
 	for _, e := range append(existing, temporary...) {
 		w.DeleteLater(e)
+		w.History.Add(report.Producer, "call", "", "two connections call Ensure for %s", describe(e))
 		results := make(chan error)
 		for _, c := range []broker.Conn{c, other} {
 			go func() { results <- w.retry(ctx, "Ensure", func(ctx context.Context) error { return c.Ensure(ctx, e) }) }()
@@ -130,6 +132,7 @@ func (w *workload) administer(ctx context.Context, c broker.Conn) error {
 
 	w.await(ctx, w.LongWait(), func() bool { return w.step >= aloneSteps+competingSteps/2 })
 	for _, e := range temporary {
+		w.History.Add(report.Producer, "call", "", "Delete is called twice for %s, which no client uses", describe(e))
 		for _, name := range []string{"Delete", "Delete of a missing entity"} {
 			if err := w.retry(ctx, name, func(ctx context.Context) error { return c.Delete(ctx, e) }); err != nil {
 				return err
@@ -137,6 +140,13 @@ func (w *workload) administer(ctx context.Context, c broker.Conn) error {
 		}
 	}
 	return nil
+}
+
+func describe(e broker.Entity) string {
+	if e.Group == "" {
+		return "topic " + e.Topic
+	}
+	return fmt.Sprintf("group %s of %s", e.Group, e.Topic)
 }
 
 // retry repeats a call that opens or administers something, while its error is transient. The call's

@@ -53,7 +53,7 @@ func probeContract(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// explainLocked describes each broken rule by its shortest example, and adds the events of those
+// explainLocked describes each broken rule by a short example, and adds the events of those
 // examples to the report's history.
 func (w *workload) explainLocked(found []violation) string {
 	var rules []rule
@@ -63,7 +63,8 @@ func (w *workload) explainLocked(found []violation) string {
 		if cases[v.rule] == 0 {
 			rules = append(rules, v.rule)
 		}
-		if cases[v.rule] == 0 || len(v.events) < len(examples[v.rule].events) {
+		// The oldest missing message is the best example, because it may hold up the others.
+		if cases[v.rule] == 0 || v.rule != ruleNoLoss && len(v.events) < len(examples[v.rule].events) {
 			examples[v.rule] = v
 		}
 		cases[v.rule]++

@@ -89,7 +89,7 @@ func (c *consumer) work(ctx context.Context) {
 	defer cancel()
 	returned := false
 	c.start(func() error {
-		for c.receive(receiving) {
+		for c.receive(receiving) && receiving.Err() == nil { // after a panic, work doesn't close the receiver
 		}
 		c.locked(func() { returned = true })
 		return nil

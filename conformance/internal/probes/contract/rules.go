@@ -87,7 +87,12 @@ func (c *model) check(topics ...*topic) []violation {
 // demand more than the boundary does.
 func (c *model) permits(claim boundary.Claim, answers ...boundary.Answer) bool {
 	e := c.target.Boundary.Entries[claim]
-	possible := append([]boundary.Answer{e.Declared, e.Documented}, e.Allowed...)
+	return slices.Contains(answers, e.Declared) || slices.Contains(answers, e.Documented) || c.excuses(claim, answers...)
+}
+
+// excuses reports whether the target lists one of the answers as allowed, or as a deviation.
+func (c *model) excuses(claim boundary.Claim, answers ...boundary.Answer) bool {
+	possible := slices.Clone(c.target.Boundary.Entries[claim].Allowed)
 	for _, d := range c.target.Deviations {
 		if d.Claim == claim {
 			possible = append(possible, d.Answer)

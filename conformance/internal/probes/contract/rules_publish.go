@@ -60,7 +60,7 @@ func (c *model) checkCopies(m *message) {
 		}
 	}
 	if len(copies) > max(1, m.maxCopies()) {
-		c.report(ruleOneCopy, evidence(m, copies...), "%s is stored %s, but was published only %s",
+		c.report(ruleOneCopy, evidence(m, copies...), "%s is stored %s, but by its receipts at most %s",
 			m.name(), bench.FormatTimes(len(copies)), bench.FormatTimes(max(1, m.maxCopies())))
 	}
 }

@@ -125,10 +125,12 @@ func (c *model) checkOrder(m *message) {
 	}
 }
 
+// promisesOrder ignores the declared and documented answers, because an adapter that accepts
+// Entity.Ordered must keep the order, whatever its broker does by itself.
 func (c *model) promisesOrder() bool {
 	weaker := []boundary.Answer{boundary.None, boundary.UntilNack, boundary.UntilExpiry, boundary.Overtaken, boundary.NoneWaits}
 	claims := []boundary.Claim{boundary.DeliverOrderKey, boundary.DeliverOrderRedelivery, boundary.DeliverOrderClose, boundary.DeliverOrderHeadOfLine}
-	return !slices.ContainsFunc(claims, func(claim boundary.Claim) bool { return c.permits(claim, weaker...) })
+	return !slices.ContainsFunc(claims, func(claim boundary.Claim) bool { return c.excuses(claim, weaker...) })
 }
 
 // storedBefore reports whether the broker must have stored earlier before m.

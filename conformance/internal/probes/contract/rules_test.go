@@ -181,6 +181,13 @@ func TestPermittedCauseIsNoViolation(t *testing.T) {
 			s.deliver(second, s.a)
 			s.deliver(s.m, s.a)
 		}},
+		"the weaker order is allowed, and not only declared": {ruleOrder, func(s *script, permitted bool) {
+			s.topic.entities[working].Ordered = true
+			s.target.Boundary.Entries[boundary.DeliverOrderKey] = boundary.Entry{Declared: boundary.None, Documented: boundary.UntilNack}
+			when(permitted, func() { s.declare(boundary.DeliverOrderKey, boundary.OverNack, boundary.UntilNack) })
+			s.deliver(s.publish("m2", broker.Stored), s.a)
+			s.deliver(s.m, s.a)
+		}},
 		"the Receive began before the nack": {ruleOrder, func(s *script, permitted bool) {
 			s.topic.entities[working].Ordered = true
 			second := s.publish("m2", broker.Stored)

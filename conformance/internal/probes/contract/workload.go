@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
@@ -176,7 +177,7 @@ func (w *workload) start(client func() error) {
 	w.clients.Go(func() {
 		defer func() {
 			if v := recover(); v != nil {
-				w.stop(fmt.Errorf("a call panicked: %v", v))
+				w.stop(fmt.Errorf("a call panicked: %v\n%s", v, debug.Stack()))
 			}
 		}()
 		if err := client(); err != nil {
