@@ -118,6 +118,43 @@ func TestIdleAcceptsReportNothing(t *testing.T) {
 	}
 }
 
+// heldWrites delays the writes that begin in a period until its end, as a full send buffer or a
+// paused process does.
+type heldWrites struct {
+	net.Conn
+	from, until time.Time
+	count       *atomic.Int32
+}
+
+func (c heldWrites) Write(b []byte) (int, error) {
+	if now := time.Now(); now.After(c.from) && now.Before(c.until) {
+		c.count.Add(1)
+		time.Sleep(c.until.Sub(now))
+	}
+	return c.Conn.Write(b)
+}
+
+// The service ends an idle accept just before the accept's deadline, and the SDK then writes a detach.
+func TestDelayedWriteAfterAnIdleAcceptKeepsTheConnection(t *testing.T) {
+	for _, delay := range []time.Duration{200 * time.Millisecond, 5 * time.Second} {
+		virtualRun(t, fmt.Sprint(delay), func(t *testing.T) {
+			n, _, e, _, _ := ends(t, ordered)
+			deadline := time.Now().Add(acceptWait)
+			var dials, held atomic.Int32
+			r := at.Subscribe(t, n.dial(t, Dialer(func(ctx context.Context) (net.Conn, error) {
+				dials.Add(1)
+				c, err := n.mem.DialContext(ctx, "tcp", n.host)
+				return heldWrites{c, deadline.Add(-time.Second), deadline.Add(delay), &held}, err
+			})), e)
+
+			at.TryReceive(t, r, 1, acceptWait+2*delay)
+			if err := broker.HealthOf(r).LastError; err != nil || dials.Load() != 1 || held.Load() == 0 {
+				t.Errorf("%d dials after %d delayed writes: %v", dials.Load(), held.Load(), err)
+			}
+		})
+	}
+}
+
 func TestScanWithoutACountFindsSessionsOverASlowLinkOrFails(t *testing.T) {
 	for roundTrip, completes := range map[time.Duration]bool{
 		200 * time.Millisecond: true,

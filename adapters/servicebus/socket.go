@@ -15,6 +15,10 @@ import (
 // SDK asks the service for a heartbeat at least every 30 s.
 const silenceLimit = 45 * time.Second
 
+// minWriteTimeout is the least time that a write may take. It equals the SDK's limit for a call
+// without a deadline.
+const minWriteTimeout = 30 * time.Second
+
 // sockets dials and monitors the sockets of one client, which has one at a time. It is nil for a
 // client that was given to [New]; its methods then report no information.
 type sockets struct {
@@ -232,6 +236,15 @@ func (w *socket) Write(frame []byte) (int, error) {
 		return 0, err
 	}
 	return w.Conn.Write(frame)
+}
+
+// SetWriteDeadline implements net.Conn, but allows at least minWriteTimeout. The SDK passes the
+// deadline of one call (SB-F-55), although a write that times out breaks all links of the connection.
+func (w *socket) SetWriteDeadline(t time.Time) error {
+	if earliest := time.Now().Add(minWriteTimeout); !t.IsZero() && t.Before(earliest) {
+		t = earliest
+	}
+	return w.Conn.SetWriteDeadline(t)
 }
 
 // gather buffers a frame for a background flush. It returns false if the frame must be written

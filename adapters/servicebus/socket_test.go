@@ -57,7 +57,7 @@ func TestWireGathers(t *testing.T) {
 
 		// A write that fails behind the SDK's back ends its reader.
 		all.batches.Add(1)
-		if err := w.SetWriteDeadline(time.Now().Add(10 * time.Second)); err != nil {
+		if err := w.SetWriteDeadline(time.Now().Add(minWriteTimeout)); err != nil {
 			t.Fatal(err)
 		}
 		write("a")
