@@ -197,8 +197,7 @@ func largeBodies(s *scene) {
 // deadBroker kills the broker under two consumers that hold messages behind busy keys.
 func deadBroker(s *scene) {
 	consumers := []*process{s.start(strict, succeedAfter(50*time.Millisecond)), s.start(strict, succeedAfter(50*time.Millisecond))}
-	// Let both join their group first. A Kafka commit during a join waits for a mutex of the SDK,
-	// which freezes the virtual clock unless the build has the tag synctests.
+	// Let both join their group first.
 	time.Sleep(10 * time.Second)
 	msgs := s.publish(100, func(i int, o *order) { o.key = fmt.Sprint("k", i%4) })
 	s.awaitEffects(msgs, len(msgs)/3)

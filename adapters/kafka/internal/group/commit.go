@@ -20,13 +20,16 @@ var errNothingToCommit = errors.New("nothing left to commit")
 // commit commits each partition's watermark, which is the offset below which
 // all records are settled. Only one commit runs at a time, and the next one
 // covers all callers that waited. commit retries during a rebalance, until ctx
-// ends or, if last is true, for at most five tries.
+// ends or, if last is true, for at most five tries after the member has rejoined.
 //
 // It returns nil if every record settled before the call is committed, belongs
 // to a partition that was lost or suspended, or follows an unsettled offset.
 func (r *Receiver) commit(ctx context.Context, last bool) error {
 	var backoff client.Backoff
 	for tries := 1; ; tries++ {
+		if r.rejoining.Load() {
+			tries = 0
+		}
 		err := r.commitInTurn(ctx)
 		if err == nil || ctx.Err() != nil || !client.Rebalancing(err) || last && tries == 5 {
 			return r.cluster.Renewable(err)
@@ -82,7 +85,10 @@ func (r *Receiver) hasUncommitted() bool {
 func (r *Receiver) commitOnce(ctx context.Context) error {
 	sent := map[int32]kgo.EpochOffset{}
 	parts := map[int32]*partition{}
+	done := make(chan struct{})
+	defer close(done)
 	r.mu.Lock()
+	r.commitDone = done
 	for id, p := range r.parts {
 		if p.uncommitted() {
 			at := p.Watermark()
@@ -93,6 +99,10 @@ func (r *Receiver) commitOnce(ctx context.Context) error {
 	if len(sent) == 0 {
 		return errNothingToCommit
 	}
+	if r.rejoining.Load() {
+		return r.commitWhileRejoining(ctx, sent, parts)
+	}
+
 	// franz-go adds the member ID and generation later. By then the member may have lost a
 	// partition and rejoined, and the commit would rewind the new owner's offset. So
 	// dropEndedPartitions checks the partitions again once the generation is fixed.

@@ -19,6 +19,7 @@ import (
 // assigned partition. franz-go calls it at the start of every group session,
 // even if no partition is new.
 func (r *Receiver) onAssigned(_ context.Context, _ *kgo.Client, m map[string][]int32) {
+	r.rejoining.Store(false)
 	member, _ := r.cl.GroupMetadata()
 	r.beats.Begin(time.Now())
 	if r.opts.Assigned != nil {
@@ -71,8 +72,13 @@ func (r *Receiver) onRevoked(ctx context.Context, _ *kgo.Client, m map[string][]
 	// after Close has committed and removed the partitions.
 	if len(epochs) == 0 {
 		r.onLost(ctx, nil, m)
+		if !r.nextGen.Load() {
+			r.beginRejoin()
+		}
 		return
 	}
+	r.rejoining.Store(false) // after a join, this call precedes onAssigned
+
 	timeout := r.cl.OptValue(kgo.RebalanceTimeout).(time.Duration)
 	handover, cancel := context.WithTimeout(r.polls, timeout*3/4) // the rest is for rejoining
 	defer cancel()

@@ -44,6 +44,7 @@ type Receiver struct {
 	checkTopic  chan struct{} // signals watchStalls to check the topic now
 	stalled     atomic.Bool   // the brokers respond, but a partition can't be fetched
 	nextGen     atomic.Bool   // the member uses KIP-848; opts.NextGen only requests that
+	rejoining   atomic.Bool   // the member is between two sessions of a classic group; see rejoin.go
 
 	pollFailed bool // the last poll returned only errors; only the polling goroutine uses it
 
@@ -69,6 +70,7 @@ type Receiver struct {
 	wake        chan struct{} // signals Receive that the state has changed
 	idle        chan struct{} // signalled when a poll ends
 	commits     chan struct{} // holds a token during a commit
+	commitDone  chan struct{} // closed when the latest commitOnce returns; nil before the first
 }
 
 const (
