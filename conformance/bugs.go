@@ -85,14 +85,33 @@ func isBug(f report.Finding) bool {
 	return slices.Contains(wrong, f.Observed) && f.Verdict != report.Deviates
 }
 
-// bugPrefix begins the result of describeBug.
-const bugPrefix = "BUG: "
+// markBug rewrites f's reason if its answer is a bug, so that [report.Finding.IsBug] reports it. An
+// answer that the vendor leaves open is not marked.
+func markBug(t *Target, f *report.Finding) {
+	allowed := t.Boundary.Entries[boundary.Claim(f.Claim)].Allowed
+	if !isBug(*f) || slices.Contains(allowed, boundary.Answer(f.Observed)) {
+		return
+	}
+	f.Reason = describeBug(*f)
+	if f.Verdict == report.Equal {
+		f.Reason += "\nThe claim passes only because the boundary declares this answer."
+	}
+}
 
-// describeBug returns several lines with the answer of f, its harm and its evidence.
+// describeBug returns several lines with the answer of f, its harm and its evidence. Package report
+// parses the first line.
 func describeBug(f report.Finding) string {
+	if f.IsBug() {
+		return f.Reason
+	}
 	c, _ := Lookup(boundary.Claim(f.Claim))
-	return fmt.Sprintf("%s%s is %q, which no correct adapter answers.\n%s %s\nObserved: %s",
-		bugPrefix, f.Claim, f.Observed, c.Question, c.Meaning, observation(f))
+	text := fmt.Sprintf("BUG: %s is %q, which no correct adapter answers.\n%s %s\nObserved: %s",
+		f.Claim, f.Observed, c.Question, c.Meaning, observation(f))
+	if strings.Contains(f.Reason, `rule "final-settle"`) || strings.Contains(f.Reason, `rule "one-holder"`) {
+		text += "\nA redelivery is not a bug if your broker may deliver duplicates at any time. In that case, " +
+			"add boundary.Redelivered to Allowed in the boundary's entry for " + string(boundary.DeliverRedeliverAfterAck) + "."
+	}
+	return text
 }
 
 // observation returns the probe's own description of f's answer.

@@ -71,9 +71,9 @@ func TestOlderBoundaryPassesWithAWarning(t *testing.T) {
 		"a delay within a long lease":       {claim: nackDelay, declared: "unsupported", observed: "honoured", lease: time.Minute},
 		"an ignored delay":                  {claim: nackDelay, declared: "unsupported", observed: "ignored", lease: time.Second, warning: "BUG"},
 		"an ignored delay, recent boundary": {claim: nackDelay, declared: "unsupported", observed: "ignored", lease: time.Second, recent: true},
-		"a batch that was not tested":       {claim: boundary.PublishBatchPartial, observed: "smeared", warning: "BUG"},
+		"a batch that was not tested":       {claim: boundary.PublishBatchPartial, observed: "smeared", warning: "Fix the adapter, and declare"},
 		"a throttled batch":                 {claim: boundary.PublishBatchPartial, declared: "exact", observed: "smeared", reason: publish.RequestRefused, warning: "BUG"},
-		"a lease over a slow link":          {claim: boundary.DeliverLeaseAccuracy, declared: "exact", observed: "overstated", reason: deliver.OverSlowLink, warning: "BUG"},
+		"a lease over a slow link":          {claim: boundary.DeliverLeaseAccuracy, declared: "exact", observed: "overstated", reason: deliver.OverSlowLink, warning: "miss this answer. Fix the adapter.\n"},
 		"a lease over a fast link":          {claim: boundary.DeliverLeaseAccuracy, declared: "exact", observed: "overstated"},
 		"a slow reconnect":                  {claim: boundary.SettleAfterReconnect, declared: "refused", observed: "takes-effect", warning: "outdated"},
 		"a slow reconnect, recent boundary": {claim: boundary.SettleAfterReconnect, declared: "refused", observed: "takes-effect", recent: true},
@@ -86,10 +86,29 @@ func TestOlderBoundaryPassesWithAWarning(t *testing.T) {
 
 		found := map[boundary.Claim]bench.Finding{c.claim: {Observed: c.observed, Reason: c.reason + "a rule\nan event"}}
 		fs := buildFindings(t.Context(), &target, Probe{Claims: claims(c.claim)}, Options{}, found, report.Evidence{}, 0, nil)
+		markBug(&target, &fs[0])
 		var warnings strings.Builder
 		writeWarnings(&warnings, report.Target{Findings: fs})
 		if fs[0].Verdict.Fails() != (c.warning == "") || !strings.Contains(warnings.String(), c.warning) {
 			t.Errorf("%s: %s, with the warnings %q", name, fs[0].Verdict, warnings.String())
+		}
+	}
+}
+
+func TestAnswerThatTheVendorLeavesOpenIsNoBug(t *testing.T) {
+	entries := map[boundary.Claim]boundary.Entry{boundary.DeliverCancel: {Allowed: []boundary.Answer{boundary.Stranded}}}
+	f := report.Finding{Claim: "deliver.cancel", Observed: "stranded", Verdict: report.Weaker}
+	markBug(&Target{Boundary: boundary.Boundary{Entries: entries}}, &f)
+	if f.IsBug() {
+		t.Error(f.Reason)
+	}
+}
+
+func TestOnlyARedeliveryGetsTheAdviceToAllowDuplicates(t *testing.T) {
+	for rule, want := range map[string]bool{"final-settle": true, "one-holder": true, "no-loss": false} {
+		text := describeBug(report.Finding{Claim: "deliver.contract", Observed: "wrong", Reason: `rule "` + rule + `" is broken`})
+		if strings.Contains(text, "Redelivered to Allowed") != want {
+			t.Error(text)
 		}
 	}
 }

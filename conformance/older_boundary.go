@@ -17,14 +17,10 @@ import (
 const outdatedPrefix = "the boundary is outdated: "
 
 // acceptOlderBoundary changes f so that a boundary that passed with an earlier release of the suite
-// still passes. f's reason then shows the line to declare, and begins with the bug if there is one.
+// still passes. f's reason then has the remedy, and begins with the bug if there is one.
 func acceptOlderBoundary(t *Target, c Claim, f *report.Finding) {
 	if len(t.Boundary.Entries) == 0 || !f.Verdict.Fails() {
 		return
-	}
-	bug := ""
-	if isBug(*f) {
-		bug = describeBug(*f) + "\n"
 	}
 
 	const skipped = "skipped until the adapter declares this claim; "
@@ -33,14 +29,29 @@ func acceptOlderBoundary(t *Target, c Claim, f *report.Finding) {
 	case isNew && f.Observed == "":
 		f.Reason = skipped + "the probe failed: " + f.Reason
 		f.Verdict = report.NotVerifiable
-	case isNew:
-		f.Reason = bug + skipped + "if this is right, declare: " + declaration(*f)
+	case isNew && isBug(*f):
+		f.Reason = describeBug(*f) + "\nThe claim doesn't fail, because the boundary doesn't declare it yet. " + bugRemedy(*f)
 		f.Verdict = report.NotVerifiable
 		f.Observed = ""
+	case isNew:
+		f.Reason = skipped + "if this is right, declare: " + declaration(*f)
+		f.Verdict = report.NotVerifiable
+		f.Observed = ""
+	case isOutdated(t, *f) && isBug(*f):
+		f.Reason = describeBug(*f) + "\nThe claim passes only because an earlier probe could miss this answer. " + bugRemedy(*f)
+		f.Verdict = report.Deviates
 	case isOutdated(t, *f):
-		f.Reason = fmt.Sprintf("%s%san earlier probe of %s could miss the answer %q; declare: %s", bug, outdatedPrefix, f.Claim, f.Observed, declaration(*f))
+		f.Reason = fmt.Sprintf("%san earlier probe of %s could miss the answer %q; declare: %s", outdatedPrefix, f.Claim, f.Observed, declaration(*f))
 		f.Verdict = report.Deviates
 	}
+}
+
+// bugRemedy returns the advice for a bug, with a line to declare unless the boundary already has it.
+func bugRemedy(f report.Finding) string {
+	if f.Declared == string(bugs[boundary.Claim(f.Claim)].correct) {
+		return "Fix the adapter."
+	}
+	return "Fix the adapter, and declare: " + declaration(f)
 }
 
 // mistakes lists the answers that v0.6.0's probes could give by mistake, on a slow machine or on a

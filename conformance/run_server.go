@@ -170,6 +170,9 @@ func (c *targetRun) runAndRecord(ctx context.Context, p Probe, m *bench.Barrier)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, f := range findings {
+		if o.mutant == nil {
+			markBug(c.target, &f)
+		}
 		c.out.Findings = append(c.out.Findings, f)
 		if o.Progress != nil {
 			o.Progress(c.target.Name, f, len(c.out.Findings), c.total)

@@ -46,9 +46,13 @@ func Test(t *testing.T, target Target, options ...func(*Options)) {
 	}
 	for _, f := range found.Findings {
 		t.Run(f.Claim, func(t *testing.T) {
+			if f.IsBug() && (!f.Verdict.Fails() || len(target.Boundary.Entries) == 0) {
+				reportPrintedBug(t, f)
+				return
+			}
 			switch {
-			case f.Verdict.Fails() && isBug(f):
-				t.Errorf("%s\n%s", describeBug(f), formatEvidence(f))
+			case f.IsBug():
+				t.Errorf("%s\n%s", f.Reason, formatEvidence(f))
 			case f.Verdict.Fails() && f.Declared == "" && f.Observed != "":
 				t.Errorf("undeclared; if this is right, declare:\n\t%s", declaration(f))
 			case f.Verdict.Class() == report.Uncounted:
@@ -64,22 +68,38 @@ func Test(t *testing.T, target Target, options ...func(*Options)) {
 	}
 }
 
+// reportPrintedBug ends the subtest of a bug that a warning or the observed boundary has described.
+func reportPrintedBug(t *testing.T, f report.Finding) {
+	title, _, _ := strings.Cut(f.Reason, "\n")
+	title += " The details are above."
+	switch {
+	case f.Verdict.Fails():
+		t.Errorf("%s\n%s", title, formatEvidence(f))
+	case f.Verdict.Passes():
+		t.Log(title)
+	default:
+		t.Skip(title)
+	}
+}
+
 // writeWarnings writes the bugs and the outdated declarations that don't fail the test.
 func writeWarnings(w io.Writer, t report.Target) {
 	for _, f := range t.Findings {
-		switch {
-		case f.Verdict == report.Equal && isBug(f):
-			fmt.Fprintf(w, "conformance: warning: %s: %s\nThe claim passes only because the boundary declares this answer.\n", t.Name, describeBug(f))
-		case strings.HasPrefix(f.Reason, bugPrefix), strings.HasPrefix(f.Reason, outdatedPrefix):
+		if f.IsBug() && !f.Verdict.Fails() || strings.HasPrefix(f.Reason, outdatedPrefix) {
 			fmt.Fprintf(w, "conformance: warning: %s: %s\n", t.Name, f.Reason)
 		}
 	}
 }
 
-// formatEvidence formats a finding's history and notes, one per line.
+// formatEvidence formats a finding's history and notes, one per line. It omits the events that the
+// finding's reason lists.
 func formatEvidence(f report.Finding) string {
 	var s strings.Builder
+	listed := strings.Split(f.Reason, "\n")
 	for _, e := range f.Evidence.History {
+		if slices.Contains(listed, "  "+e.Note) {
+			continue
+		}
 		fmt.Fprintf(&s, "  %8.3f %-9s %-9s %-6s %s\n", e.At, e.Actor, e.Kind, e.ID, e.Note)
 	}
 	for _, n := range f.Evidence.Notes {

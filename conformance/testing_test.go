@@ -39,3 +39,11 @@ func TestUndeclared(t *testing.T) {
 		t.Errorf("missing %d, wrong %q", len(missing), wrong)
 	}
 }
+
+func TestEvidenceOmitsTheEventsOfTheReason(t *testing.T) {
+	f := report.Finding{Reason: "a rule is broken after a cut\n  at 1 s: an ack"}
+	f.Evidence.History = []report.Event{{Note: "a cut"}, {Note: "at 1 s: an ack"}}
+	if got := formatEvidence(f); strings.Contains(got, "an ack") || !strings.Contains(got, "a cut") {
+		t.Error(got)
+	}
+}

@@ -21,13 +21,14 @@ import (
 
 // quirks changes the in-memory adapter. A nil function changes nothing.
 type quirks struct {
-	key     string
-	lease   time.Duration // default 1 s
-	network func(conformance.Network) error
-	ensure  func(*broker.Entity) error
-	publish func(context.Context, driver.Publisher, []broker.Message, []broker.Receipt) // also hides the size limit
-	receive func(context.Context, broker.Receiver, int) ([]broker.Delivery, error)
-	settle  func(context.Context, broker.Receiver, []broker.Settlement) error
+	noInject bool
+	key      string
+	lease    time.Duration // default 1 s
+	network  func(conformance.Network) error
+	ensure   func(*broker.Entity) error
+	publish  func(context.Context, driver.Publisher, []broker.Message, []broker.Receipt) // also hides the size limit
+	receive  func(context.Context, broker.Receiver, int) ([]broker.Delivery, error)
+	settle   func(context.Context, broker.Receiver, []broker.Settlement) error
 }
 
 // test tests a claim in virtual time, on a broker whose clock the suite can't advance.
@@ -51,6 +52,9 @@ func (q quirks) test(t *testing.T, claim boundary.Claim, options ...memory.Optio
 			}[f.Kind]
 			injection := m.Inject(fault)
 			return injection, injection.Err()
+		}
+		if q.noInject {
+			i.Inject = nil
 		}
 		target := conformance.Target{Name: "unusual", Key: q.key, Lease: cmp.Or(q.lease, time.Second), WishLease: true,
 			Start: func(context.Context) (*conformance.Instance, error) { return i, nil }}
@@ -346,5 +350,46 @@ func TestWorkloadReportsAPanicWithItsStack(t *testing.T) {
 	f := q.test(t, boundary.DeliverContract)
 	if f.Verdict != report.Failed || !strings.Contains(f.Reason, "a bug in Settle") || !strings.Contains(f.Reason, "quirkyReceiver.Settle") {
 		t.Errorf("%s: %s", f.Verdict, f.Reason)
+	}
+}
+
+func TestRunMarksABugOfAnAdapterWithoutABoundary(t *testing.T) {
+	f := quirks{settle: func(ctx context.Context, r broker.Receiver, ss []broker.Settlement) error {
+		ss[0].Delay = 0
+		return r.Settle(ctx, ss)
+	}}.test(t, boundary.DeliverRedeliverNackDelay)
+
+	source := conformance.Discover("mine", []report.Finding{f})
+	if !f.IsBug() || f.Verdict != report.Failed || strings.Count(source, "BUG") != 1 {
+		t.Errorf("%s: %s\n%s", f.Verdict, f.Reason, source)
+	}
+}
+
+func TestSkippedBatchNamesTheMissingHook(t *testing.T) {
+	f := quirks{noInject: true, publish: func(ctx context.Context, p driver.Publisher, ms []broker.Message, rs []broker.Receipt) {
+		p.Publish(ctx, ms, rs)
+	}}.test(t, boundary.PublishBatchPartial)
+
+	if f.Verdict != report.NotVerifiable || !strings.Contains(f.Reason, "Instance.Inject") {
+		t.Errorf("%s: %s", f.Verdict, f.Reason)
+	}
+}
+
+func TestShortReceivesAreNamedAsTheCauseOnASlowLink(t *testing.T) {
+	var roundTrip time.Duration
+	var q quirks
+	q.network = func(n conformance.Network) error {
+		roundTrip = 2 * n.Delay
+		return nil
+	}
+	q.receive = func(ctx context.Context, r broker.Receiver, n int) ([]broker.Delivery, error) {
+		if !sleep.For(ctx, roundTrip) {
+			return nil, ctx.Err()
+		}
+		return r.Receive(ctx, n)
+	}
+
+	if f := q.test(t, boundary.DeliverSlow); f.Observed != "stuck" || !strings.Contains(f.Reason, "shorter than the round trip") {
+		t.Errorf("%s: %s", f.Observed, f.Reason)
 	}
 }

@@ -10,7 +10,7 @@ import (
 // BriefLines is the maximum number of lines that [Brief] writes.
 const BriefLines = 50
 
-// Brief writes r for a terminal in at most [BriefLines] lines: where exactly-once ends,
+// Brief writes r for a terminal in at most [BriefLines] lines: any bugs, where exactly-once ends,
 // the worst problems, and the totals. [Matrix] writes everything.
 func Brief(w io.Writer, r *Report, opts MatrixOptions) error {
 	m := newMatrix(r, opts)
@@ -19,16 +19,21 @@ func Brief(w io.Writer, r *Report, opts MatrixOptions) error {
 		write()
 		return slices.Collect(strings.Lines(m.b.String()))
 	}
+	const bugLines = 20
+	bugs := m.truncateLines(section(m.bugList), bugLines)
 	summary := section(func() { m.headedCoverage() })
 	problems := section(m.problems)
 	totals := section(m.totals)
 
 	const problemLines = 5 // lines reserved for problems, however long the summary is
 	room := BriefLines - len(totals) - 2
+	if len(bugs) > 0 {
+		room -= len(bugs) + 1
+	}
 	summary = m.truncateLines(summary, room-min(len(problems), problemLines))
 	problems = m.truncateLines(problems, room-len(summary))
 	var parts []string
-	for _, lines := range [][]string{summary, problems, totals} {
+	for _, lines := range [][]string{bugs, summary, problems, totals} {
 		if len(lines) > 0 {
 			parts = append(parts, strings.Join(lines, ""))
 		}
@@ -54,7 +59,7 @@ func (m *matrix) truncateLines(lines []string, n int) []string {
 	return append(lines[:n-1], clip(more, m.width)+"\n")
 }
 
-// problems writes each result that fails the run, followed by the targets that were
+// problems writes each bug and each result that fails the run, followed by the targets that were
 // not available.
 func (m *matrix) problems() {
 	add := func(v Verdict, format string, args ...any) {
@@ -70,6 +75,10 @@ func (m *matrix) problems() {
 	}
 	for _, f := range m.findingsWith(Verdict.Fails) {
 		if f.undeclared() {
+			continue
+		}
+		if f.IsBug() { // named again, because the list of bugs may be truncated
+			add(bug, "%s %s: %s, a bug", f.target.Name, f.Claim, f.Observed)
 			continue
 		}
 		if f.Verdict.Class() == Differs {

@@ -163,7 +163,8 @@ function targetPage(t) {
     if (list.length) parts.push(el('section', null, el('h2', null, title), lead ? el('p', { class: 'lead' }, lead) : null, list));
   };
   const wrong = t.findings.filter(f => info(f.verdict).fails || f.verdict === 'deviation');
-  section('Differences from the declaration', wrong.map(said));
+  section('Bugs', wrong.filter(f => f.verdict === 'bug').map(said));
+  section('Differences from the declaration', wrong.filter(f => f.verdict !== 'bug').map(said));
   shared.hops.forEach((title, i) => section(title, t.findings.filter(f => f.hop === i + 1 && info(f.verdict).passes && f.verdict !== 'deviation').map(said)));
   section('Not applicable or not verifiable', t.findings.filter(f => !info(f.verdict).fails && !info(f.verdict).passes).map(said),
     'The target lacks the feature, or the fault can’t be injected there. These don’t count as passes.');

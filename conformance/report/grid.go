@@ -60,6 +60,7 @@ func hopTitle(hop int) string {
 // hop, claims are sorted by ID. That keeps related claims together, because IDs are dotted
 // paths, and makes the order independent of the targets' order.
 func newGrid(r *Report) *grid {
+	r.relabelBugs()
 	here := *r
 	g := &grid{report: &here}
 	here.Targets = slices.DeleteFunc(slices.Clone(r.Targets), func(t Target) bool { return t.Absent != "" })
@@ -208,6 +209,7 @@ func (r *Report) result() string {
 			parts = append(parts, fmt.Sprintf("%d %s", n, many))
 		}
 	}
+	add(r.countBugs(), "bug found", "bugs found")
 	add(s.Weaker, "answer weaker than declared", "answers weaker than declared")
 	add(s.Stronger, "answer stronger than declared", "answers stronger than declared")
 	add(s.SoaksBroken, "soak weaker than declared", "soaks weaker than declared")
@@ -245,6 +247,9 @@ func (r *Report) counts() string {
 	s.Error -= undeclared
 
 	out := []string{plural(s.Claims, "claim") + " × " + plural(s.Targets-s.Absent, "target")}
+	if n := r.countBugs(); n > 0 {
+		out = append(out, plural(n, "bug"))
+	}
 	for _, v := range Verdicts() {
 		if n := s.Count(v); n > 0 && (v == Failed || v == Deviates) {
 			out = append(out, plural(n, v.Words()))

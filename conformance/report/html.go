@@ -33,7 +33,7 @@ var (
 )
 
 // WriteHTML writes r as one self-contained page, whose content security policy forbids
-// loading anything else. The summary comes first, then the matrix. Each cell opens its
+// loading anything else. Any bugs come first, then the summary and the matrix. Each cell opens its
 // evidence.
 //
 // Cells (index.html#target--claim), targets (#target--NAME) and claims (#claim--ID) have their
@@ -169,6 +169,10 @@ func newView(g *grid) *view {
 	}
 	for _, x := range Verdicts() {
 		v.Verdicts = append(v.Verdicts, verdictView{x, r.Summary.Count(x)})
+	}
+	if n := r.countBugs(); n > 0 {
+		v.Tone = "bad"
+		v.Verdicts = append(v.Verdicts, verdictView{bug, n})
 	}
 	anchors := anchors{}
 	brokers := map[string]bool{}
@@ -311,9 +315,12 @@ func stem(claim string) []string {
 // leaf is the last part of a claim's ID.
 func leaf(claim string) string { return claim[strings.LastIndexByte(claim, '.')+1:] }
 
-// verdictClass returns the CSS class of a verdict. An unknown verdict is styled as an
-// error.
+// verdictClass returns the CSS class of a verdict. A bug is styled as a weaker answer, and an
+// unknown verdict as an error.
 func verdictClass(v Verdict) string {
+	if v == bug {
+		v = Weaker
+	}
 	if !v.Valid() {
 		v = Failed
 	}

@@ -161,8 +161,13 @@ func findingCase(t *Target, f *Finding) junitCase {
 		c.Error = &junitProblem{Message: f.Reason, Type: string(f.Verdict), Text: text}
 	case Uncounted:
 		c.Skipped = &junitProblem{Message: fmt.Sprintf("%s: %s", f.Verdict.Words(), f.Reason)}
+		if f.IsBug() {
+			c.Skipped.Message = f.Reason
+		}
 	case Passed:
-		if f.Verdict == Deviates {
+		if f.IsBug() {
+			c.Out = f.Reason
+		} else if f.Verdict == Deviates {
 			c.Out = "known deviation\n" + text
 		}
 	}

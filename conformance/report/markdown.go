@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// WriteMarkdown writes r as GitHub-flavoured Markdown. The sections cover where
+// WriteMarkdown writes r as GitHub-flavoured Markdown. The sections cover any bugs, where
 // exactly-once ends, the run's result, the targets, the differences and their reasons,
 // the matrix by hop, known deviations, uncounted claims and their reasons, and the
 // mutants. Text from the report is escaped, so that it can neither break a table nor add
@@ -15,9 +15,11 @@ import (
 func WriteMarkdown(w io.Writer, r *Report) error {
 	g := newGrid(r.mapStrings(escapeInvisible))
 	m := &markdown{}
+	m.line("# Onceline conformance report\n")
+	m.bugList(g.bugs())
 	m.head(g.report)
 	m.targets(g.report)
-	m.findings("Differences", g.findingsWith(Verdict.Fails))
+	m.findings("Differences", g.findingsWith(func(v Verdict) bool { return v.Fails() && v != bug }))
 	m.matrix(g)
 	m.soaks(g.report.Soaks)
 	m.databases(g.report.Databases)
@@ -45,7 +47,6 @@ func (m *markdown) table(head []string, rows [][]string) {
 }
 
 func (m *markdown) head(r *Report) {
-	m.line("# Onceline conformance report\n")
 	if len(r.Coverage) > 0 {
 		m.line("## Where exactly-once ends\n")
 		m.coverage(r.Coverage)

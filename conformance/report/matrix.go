@@ -26,11 +26,15 @@ const (
 	columnGap    = 2
 )
 
-// Matrix writes the full report for a terminal. It writes a table with a row per claim and a
-// column per target, then the details of each difference, error and deviation, and then the
+// Matrix writes the full report for a terminal. It writes any bugs, a table with a row per claim and
+// a column per target, the details of each difference, error and deviation, and then the
 // totals. [Brief] writes only the summary.
 func Matrix(w io.Writer, r *Report, opts MatrixOptions) error {
 	m := newMatrix(r, opts)
+	m.bugList()
+	if m.b.Len() > 0 {
+		m.line("")
+	}
 	m.blocks()
 	m.list()
 	m.totals()
@@ -61,7 +65,7 @@ const (
 
 var verdictStyle = map[Verdict]string{
 	Equal: styleDim, Weaker: "1;31", Stronger: "1;35", Deviates: "36",
-	NotApplicable: "2", NotVerifiable: "36", Failed: "1;31",
+	NotApplicable: "2", NotVerifiable: "36", Failed: "1;31", bug: "1;31",
 }
 
 func (m *matrix) style(code, s string) string {
@@ -208,7 +212,7 @@ func (m *matrix) uncountedRows(first int, cells []int, from, to int) {
 // list writes the details of every difference, error and deviation, and the results that
 // are not in the matrix.
 func (m *matrix) list() {
-	for _, f := range m.findingsWith(func(v Verdict) bool { return v.Fails() || v == Deviates }) {
+	for _, f := range m.findingsWith(func(v Verdict) bool { return v.Fails() && v != bug || v == Deviates }) {
 		head := f.Verdict.Symbol() + " " + m.report.verdictWords(f.Verdict)
 		m.entry(verdictStyle[f.Verdict], head, oneLine(f.Claim), "on "+oneLine(f.target.Name))
 		if f.Verdict != Failed || f.Observed != "" {

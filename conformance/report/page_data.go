@@ -91,8 +91,8 @@ type eventData [7]any
 func (v *view) sharedData() sharedData {
 	s := sharedData{Toolkit: v.Toolkit, Started: v.Started, Seed: fmt.Sprint(v.Seed), Command: v.Command,
 		Claims: v.Claims, Facts: v.Facts, Targets: []targetLink{}}
-	for _, x := range Verdicts() {
-		s.Verdicts = append(s.Verdicts, verdictData{x, x.Symbol(), v.verdictWords(x), x.Fails(), x.Passes()})
+	for _, x := range v.Verdicts {
+		s.Verdicts = append(s.Verdicts, verdictData{x.Verdict, x.Symbol(), v.verdictWords(x.Verdict), x.Fails(), x.Passes()})
 	}
 	for hop := 1; hop <= 3; hop++ {
 		s.Hops = append(s.Hops, hopTitle(hop))

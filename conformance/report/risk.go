@@ -119,9 +119,12 @@ func (f *Finding) mark() string {
 }
 
 // marked returns the text of a finding's matrix cell: its symbol and its answer. If the answer
-// differs from the declaration, the verdict's symbol comes first.
+// differs from the declaration, the verdict's symbol comes first. A bug begins with "BUG".
 func (f *Finding) marked() string {
 	s := f.mark() + " " + oneLine(f.shown())
+	if f.IsBug() {
+		return "BUG " + s
+	}
 	if f.Observed != "" && f.Verdict != Equal {
 		s = f.Verdict.Symbol() + " " + s
 	}

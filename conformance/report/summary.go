@@ -97,7 +97,7 @@ func (r *Report) Summarise() Summary {
 		}
 		for j := range t.Findings {
 			claims[t.Findings[j].Claim] = true
-			s.add(t.Findings[j].Verdict)
+			s.add(t.Findings[j].Verdict, 1)
 		}
 	}
 	s.Claims = len(claims)
@@ -117,22 +117,22 @@ func (r *Report) Summarise() Summary {
 	return s
 }
 
-func (s *Summary) add(v Verdict) {
+func (s *Summary) add(v Verdict, n int) {
 	switch v {
 	case Equal:
-		s.Equal++
+		s.Equal += n
 	case Weaker:
-		s.Weaker++
+		s.Weaker += n
 	case Stronger:
-		s.Stronger++
+		s.Stronger += n
 	case Deviates:
-		s.Deviation++
+		s.Deviation += n
 	case NotApplicable:
-		s.NotApplicable++
+		s.NotApplicable += n
 	case NotVerifiable:
-		s.NotVerifiable++
+		s.NotVerifiable += n
 	default:
-		s.Error++
+		s.Error += n
 	}
 }
 

@@ -80,6 +80,9 @@ func Verdicts() []Verdict {
 }
 
 func (v Verdict) info() verdictInfo {
+	if v == bug {
+		return bugInfo
+	}
 	if i, ok := verdictTable[v]; ok {
 		return i
 	}

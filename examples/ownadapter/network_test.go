@@ -45,7 +45,10 @@ func writeReport(ctx context.Context, dir string, target conformance.Target, o c
 	if err != nil {
 		return err
 	}
-	return report.WriteAll(dir, r)
+	if err := report.WriteAll(dir, r); err != nil {
+		return err
+	}
+	return report.Brief(os.Stdout, r, report.MatrixOptions{})
 }
 
 // A folder has no connection to cut, so NATS stands in for a broker with a TCP protocol. The

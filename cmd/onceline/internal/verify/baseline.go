@@ -101,6 +101,21 @@ func acceptAnswer(t *conformance.Target, claim boundary.Claim, a boundary.Answer
 	}
 }
 
+// markAcceptedBugs marks the bugs that r shares with the baseline. The suite has not marked them,
+// because acceptAnswers made them known deviations.
+func (b baseline) markAcceptedBugs(r *report.Report) {
+	for _, t := range r.Targets {
+		for i := range t.Findings {
+			now := &t.Findings[i]
+			at := slices.IndexFunc(b[t.Name], func(f report.Finding) bool { return f.Claim == now.Claim && f.IsBug() })
+			if at >= 0 && strings.HasSuffix(now.Reason, "("+sameAnswer+")") {
+				title, _, _ := strings.Cut(b[t.Name][at].Reason, "\n")
+				now.Reason = title + "\nObserved: " + now.Reason
+			}
+		}
+	}
+}
+
 // acceptErrors changes the verdicts of the errors in r that the baseline has too.
 func (b baseline) acceptErrors(r *report.Report) {
 	for _, t := range r.Targets {

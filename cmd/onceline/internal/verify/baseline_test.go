@@ -114,15 +114,26 @@ func TestRecentClaimThatTheBaselineLacksOnlyWarns(t *testing.T) {
 	}
 }
 
-func TestViolationIsPrintedEvenIfTheBaselineHasIt(t *testing.T) {
+func TestBugIsPrintedEvenIfTheBaselineHasIt(t *testing.T) {
 	t.Parallel()
-	var stderr strings.Builder
-	printViolations(&stderr, &report.Report{Targets: []report.Target{
-		{Name: "sqs", Findings: []report.Finding{{Claim: "deliver.contract", Observed: "wrong", Verdict: report.Deviates, Reason: "a rule\nan event"}}},
-		{Name: "nats", Findings: []report.Finding{{Claim: "deliver.contract", Observed: "kept", Verdict: report.Equal}}},
-	}})
-	if want := "onceline: BUG: sqs violates deliver.contract: a rule\n    an event\n"; stderr.String() != want {
-		t.Errorf("got %q, want %q", stderr.String(), want)
+	const claim = "deliver.contract"
+	before := []report.Finding{{Claim: claim, Observed: "wrong", Reason: "BUG: a title\nan old event"}}
+	r := &report.Report{Targets: []report.Target{
+		{Name: "sqs", Findings: []report.Finding{{Claim: claim, Observed: "wrong", Verdict: report.Deviates, Reason: "a rule (" + sameAnswer + ")"}}},
+		{Name: "nats", Findings: []report.Finding{{Claim: claim, Observed: "kept", Verdict: report.Equal}}},
+	}}
+	baseline{"sqs": before, "nats": before}.markAcceptedBugs(r)
+
+	for _, o := range []Options{{}, {Matrix: true}, {JSON: true}} {
+		o.Out = t.TempDir()
+		var out strings.Builder
+		if err := o.show(&out, &out, r); err != nil {
+			t.Fatal(err)
+		}
+		got := strings.TrimPrefix(out.String(), "onceline: ")
+		if !strings.HasPrefix(got, "sqs: BUG: a title\n    Observed: a rule") || strings.Contains(got, "nats: BUG") {
+			t.Errorf("matrix %v, JSON %v:\n%s", o.Matrix, o.JSON, got)
+		}
 	}
 }
 

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/cmd/onceline/internal/cli"
 	"github.com/onceline/onceline/conformance/report"
 )
@@ -32,6 +31,9 @@ func checkWritable(dir string) error {
 // show prints the summary or the JSON, and writes the report's files. It does each even if the
 // other fails, so that the run's result is not lost.
 func (f *Options) show(stdout, stderr io.Writer, r *report.Report) error {
+	if f.JSON {
+		printBugs(stderr, r)
+	}
 	printed := f.print(stdout, r)
 	if err := errors.Join(report.WriteAll(f.Out, r), f.writeAnswers(r)); err != nil {
 		return errors.Join(printed, fmt.Errorf("write the report: %w", err))
@@ -43,13 +45,12 @@ func (f *Options) show(stdout, stderr io.Writer, r *report.Report) error {
 	return err
 }
 
-// printViolations prints each violation of the API's contract with all its lines, even if a
-// baseline accepts it. The summary has only the answer.
-func printViolations(stderr io.Writer, r *report.Report) {
+// printBugs prints the reason of each bug. It is for --json, which prints no summary.
+func printBugs(stderr io.Writer, r *report.Report) {
 	for _, t := range r.Targets {
 		for _, f := range t.Findings {
-			if f.Claim == string(boundary.DeliverContract) && f.Observed == string(boundary.Wrong) {
-				fmt.Fprintf(stderr, "onceline: BUG: %s violates %s: %s\n", t.Name, f.Claim, strings.ReplaceAll(f.Reason, "\n", "\n    "))
+			if f.IsBug() {
+				fmt.Fprintf(stderr, "onceline: %s: %s\n", t.Name, strings.ReplaceAll(f.Reason, "\n", "\n    "))
 			}
 		}
 	}

@@ -94,7 +94,7 @@ func (f *Options) Run(ctx context.Context, stdout, stderr io.Writer) error {
 	describeTargets(ctx, r, urls)
 	r.Facts = citedFacts(r)
 	r.Summary.Interrupted, r.Summary.Quick = ctx.Err() != nil, f.Quick
-	printViolations(stderr, r)
+	base.markAcceptedBugs(r)
 	base.acceptErrors(r)
 	base.acceptNewClaims(r, testsMore, stderr)
 	summarise(r, undecided)

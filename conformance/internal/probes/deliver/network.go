@@ -281,11 +281,12 @@ func checkSlowLink(ctx context.Context, b *bench.Bench, e bench.Endpoints) error
 	for i := range ms {
 		copies[ms[i].ID] = 0
 	}
+	shortReceive := slowLink.Delay / 2
 	limit := slowLinkTimeout + b.Target.SlowStart
 	for last := began; arrived < len(ms) && time.Since(last) < limit; {
 		most, within := min(2, len(ms)/2-arrived), limit-time.Since(last)
 		if most <= 0 {
-			most, within = 2, slowLink.Delay/2
+			most, within = 2, shortReceive
 		}
 		ds, err := b.Receive(ctx, e.Rcv, most, within)
 		if err != nil {
@@ -323,8 +324,12 @@ func checkSlowLink(ctx context.Context, b *bench.Bench, e bench.Endpoints) error
 		}
 	}
 	switch {
-	case arrived < len(ms):
+	case arrived < len(ms)/2:
 		b.Answer(boundary.DeliverSlow, boundary.Stuck, "%d of %d messages arrived within %s", arrived, len(ms), took)
+	case arrived < len(ms):
+		b.Answer(boundary.DeliverSlow, boundary.Stuck, "%d of %d messages arrived within %s; the others were requested by Receive calls of %s, "+
+			"shorter than the round trip of %s; let the next Receive take over a cancelled one's request before you release its messages",
+			arrived, len(ms), took, shortReceive, 2*slowLink.Delay)
 	case repeated > 0:
 		b.Answer(boundary.DeliverSlow, boundary.Redelivered, "all %d messages arrived within %s, but %d of them twice or at a later attempt", len(ms), took, repeated)
 	default:

@@ -123,6 +123,7 @@ func checkThrottledBatch(ctx context.Context, b *bench.Bench, e bench.Endpoints,
 	const claim = boundary.PublishBatchPartial
 	b.Skip(why, claim, boundary.PublishBatchAtomic)
 	if b.Instance.Inject == nil {
+		b.Skip(why+"; with Instance.Inject, the probe could refuse one request of a batch instead", claim)
 		return nil
 	}
 	i, err := b.Inject(target.Fault{Op: target.OnPublish, Kind: target.PushBack, Times: 1})
