@@ -2,12 +2,14 @@ package diff
 
 import (
 	"io"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/conformance"
+	"github.com/onceline/onceline/conformance/report"
 )
 
 // compared returns a comparison, and its text on one line.
@@ -62,7 +64,11 @@ func TestOpeningLinesNameOnlyWhatIsNew(t *testing.T) {
 		{"rabbitmq", "kafka", "One replica works per partition", "stored twice"},
 		{"sqs", "kafka-group-3", "restart repeats the acked messages", "for ever"},
 		{"kafka", "nats", "stay stored for ever", "A new group"},
-		{"sqs-fifo", "nats", "the dedup window is at most 2 min", "reuses an ID"},
+		{"sqs-fifo", "nats", "The default dedup window is 2 min", "reuses an ID"},
+		{"servicebus", "sqs-fifo", "The dedup window is always 5 min", "after a confirmed ack"},
+		{"nats", "sqs", "redelivered after a confirmed ack", "Not compared"},
+		{"nats", "sqs", "The default retention is 4 days", "at most"},
+		{"rabbitmq", "sqs-sns", "the message size is at most 256 KiB", "Not compared"},
 		{"kafka", "pubsub", "A new group gets no earlier", "retention"},
 		{"nats", "pubsub", "after 5 deliveries", "Not fully tested"},
 		{"nats", "servicebus", "before the first group exists is lost", "power cut"},
@@ -78,7 +84,7 @@ func TestOpeningLinesNameOnlyWhatIsNew(t *testing.T) {
 
 func TestOpeningLinesTakeNoMissingAnswerForSafe(t *testing.T) {
 	for _, about := range subjects {
-		if got := new(Swap).notice(about); got != "Not fully tested." {
+		if got := new(Swap).notice(about); !strings.HasPrefix(got, "Not fully tested.") {
 			t.Errorf("%s: %s", about.title, got)
 		}
 	}
@@ -107,5 +113,57 @@ func TestURLGetsTheNameToUse(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "'onceline diff nats "+name+"'") || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%s: %v", url, err)
 		}
+	}
+}
+
+// reportLikeNATS writes a report with the declared answers of nats, except for one finding. It returns
+// the file's path.
+func reportLikeNATS(t *testing.T, except report.Finding) string {
+	t.Helper()
+	s, _ := compared(t, "nats", "nats")
+	fs := []report.Finding{except}
+	for claim, g := range s.to.Answers {
+		if string(claim) != except.Claim {
+			fs = append(fs, report.Finding{Claim: string(claim), Observed: string(g.Answer), Verdict: report.Equal})
+		}
+	}
+	for i := range fs {
+		fs[i].Hop = 2
+		fs[i].Basis = report.Measured
+	}
+
+	dir := t.TempDir()
+	if err := report.WriteAll(dir, &report.Report{Targets: []report.Target{{Name: "mine", Kind: report.KindLocal, Findings: fs}}}); err != nil {
+		t.Fatal(err)
+	}
+	return filepath.Join(dir, "report.json")
+}
+
+func TestOpeningLinesNameTheLimitsThatAReportLacks(t *testing.T) {
+	file := reportLikeNATS(t, report.Finding{Claim: "deliver.slow", Observed: "stuck", Verdict: report.Weaker})
+	for _, pair := range [][2]string{{"nats", file}, {file, "nats"}} {
+		_, text := compared(t, pair[0], pair[1])
+		for _, want := range []string{"Loss Not compared: retention.", "Duplicates Not compared: dedup window.", "Order No major new risk.",
+			"Not compared: retention. Limits Not compared: message size, lease.", "limits were not compared"} {
+			if !strings.Contains(text, want) {
+				t.Errorf("want %q in: %s", want, text)
+			}
+		}
+	}
+}
+
+func TestBugComesFirstEvenIfItsClaimWasSkipped(t *testing.T) {
+	file := reportLikeNATS(t, report.Finding{Claim: "deliver.contract", Verdict: report.NotVerifiable, Reason: "BUG: a title\nan\x1b event"})
+	s, text := compared(t, "nats", file)
+	if !strings.HasPrefix(text, "Bugs of mine (TO): BUG: a title an event") || strings.Contains(text, "No major new risk") {
+		t.Errorf("the opening hides the bug: %s", text)
+	}
+	if !strings.Contains(text, "▼ weaker deliver.contract: kept → BUG") || s.Changes[0].Direction != conformance.Untold {
+		t.Errorf("JSON has %+v, and the text is: %s", s.Changes[0], text)
+	}
+
+	var markdown strings.Builder
+	if err := WriteMarkdown(&markdown, []Swap{s}); err != nil || !strings.HasPrefix(markdown.String(), "Bugs of mine") {
+		t.Errorf("%v:\n%s", err, &markdown)
 	}
 }

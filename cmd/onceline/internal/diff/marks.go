@@ -25,11 +25,27 @@ func (s *Swap) markedChanges() []conformance.Change {
 		if c.Direction != conformance.Untold && isTradeOff(c.Claim, lower, higher) {
 			changes[i].Direction = conformance.Other
 		}
+		s.showSkippedBugs(&changes[i])
 	}
 	slices.SortStableFunc(changes, func(a, b conformance.Change) int {
 		return slices.Index(directions, a.Direction) - slices.Index(directions, b.Direction)
 	})
 	return changes
+}
+
+// showSkippedBugs replaces a missing answer of c if the claim was skipped although it found a bug.
+func (s *Swap) showSkippedBugs(c *conformance.Change) {
+	if c.From.Answer == "" && s.from.hasBug(c.Claim) {
+		c.From.Answer = "BUG"
+		c.Direction = conformance.Stronger
+	}
+	if c.To.Answer == "" && s.to.hasBug(c.Claim) {
+		c.To.Answer = "BUG"
+		c.Direction = conformance.Weaker
+	}
+	if s.from.hasBug(c.Claim) && s.to.hasBug(c.Claim) {
+		c.Direction = conformance.Other
+	}
 }
 
 // isTradeOff reports whether the answer that ranks higher is not simply better for a program.

@@ -1,6 +1,7 @@
 package diff
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -29,6 +30,7 @@ type subject struct {
 	title      string
 	behaviours []behaviour
 	limits     []boundary.LimitName // mentioned if their defaults shrink
+	alsoNeeds  []boundary.LimitName // further limits on which the behaviours depend
 }
 
 var subjects = []subject{{
@@ -52,6 +54,8 @@ var subjects = []subject{{
 		{claim: boundary.PublishDedupTwoProducers, answer: boundary.Twice, text: "An ID that another or a restarted producer repeats is stored twice."},
 		{claim: boundary.SettleAnswer, answer: boundary.Sent, text: "An ack can be lost unnoticed."},
 		{claim: boundary.SettleAnswer, answer: boundary.PendingFirst, text: "A consumer's restart repeats the acked messages that follow a failing one."},
+		{claim: boundary.DeliverRedeliverAfterAck, answer: boundary.Redelivered, also: side.mayRedeliverAcked,
+			text: "A message can be redelivered after a confirmed ack."},
 		{claim: boundary.SettleDurable, answer: boundary.Redelivered, text: "A broker crash redelivers acked messages."},
 	},
 	limits: []boundary.LimitName{boundary.LimitWindow},
@@ -71,6 +75,7 @@ var subjects = []subject{{
 		{also: side.keepsAckedForEver, text: "By default, acked messages stay stored for ever."},
 		{claim: boundary.InspectReplay, answer: boundary.Unsupported, text: "A group can't replay acked messages."},
 	},
+	alsoNeeds: []boundary.LimitName{boundary.LimitRetention},
 }, {
 	title: "Limits",
 	behaviours: []behaviour{
@@ -114,18 +119,45 @@ func (s *Swap) notice(about subject) string {
 	for _, l := range s.Limits {
 		shrinks := !l.From.Absent && defaultOf(l.To) < defaultOf(l.From)
 		if shrinks && slices.Contains(about.limits, l.Limit) {
-			value := l.Limit.Text(boundary.Limit{Most: defaultOf(l.To)})
-			sentences = append(sentences, fmt.Sprintf("By default, the %s is %s.", explain.LimitWords[l.Limit], value))
+			sentences = append(sentences, describeDefault(l.Limit, l.To))
 		}
 	}
 
-	switch {
-	case unanswered:
+	if unanswered {
 		sentences = append(sentences, "Not fully tested.")
-	case len(sentences) == 0:
-		return "No major new risk."
 	}
-	return strings.Join(sentences, " ")
+	if unknown := s.unknownLimits(slices.Concat(about.limits, about.alsoNeeds)); unknown != "" {
+		sentences = append(sentences, "Not compared: "+unknown+".")
+	}
+	if len(sentences) == 0 && len(s.to.bugs) > 0 {
+		return "Unknown until the bugs are fixed."
+	}
+	return cmp.Or(strings.Join(sentences, " "), "No major new risk.")
+}
+
+// describeDefault returns a sentence with the value of a limit that applies without a setting.
+func describeDefault(name boundary.LimitName, l boundary.Limit) string {
+	value := name.Text(boundary.Limit{Most: defaultOf(l)})
+	switch {
+	case name == boundary.LimitBody: // its default is itself a maximum
+		return fmt.Sprintf("By default, the %s is %s.", explain.LimitWords[name], value)
+	case l.Default == 0:
+		return fmt.Sprintf("The %s is %s.", explain.LimitWords[name], name.Text(l))
+	}
+	return fmt.Sprintf("The default %s is %s.", explain.LimitWords[name], strings.TrimPrefix(value, "at most "))
+}
+
+// unknownLimits lists those of the named limits that either side lacks. A report has no limits.
+func (s *Swap) unknownLimits(names []boundary.LimitName) string {
+	var words []string
+	for _, name := range names {
+		_, inFrom := s.from.Limits[name]
+		_, inTo := s.to.Limits[name]
+		if !inFrom || !inTo {
+			words = append(words, explain.LimitWords[name])
+		}
+	}
+	return strings.Join(words, ", ")
 }
 
 // hasNotices reports whether the comparison has its opening lines.

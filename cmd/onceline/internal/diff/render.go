@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"unicode"
 
 	"github.com/onceline/onceline/cmd/onceline/internal/explain"
 	"github.com/onceline/onceline/conformance"
@@ -25,6 +26,9 @@ func (s *Swap) summaryLine() string {
 		rest = "; 1 claim has no answer on either side"
 	} else if k > 1 {
 		rest = fmt.Sprintf("; %d claims have no answer on either side", k)
+	}
+	if s.from.Limits == nil || s.to.Limits == nil {
+		rest += "; limits were not compared, because a report has none"
 	}
 	if len(s.Changes) == 0 {
 		return "no guarantee changes" + rest
@@ -48,6 +52,7 @@ func answerText(g conformance.Guarantee) string {
 // WriteText writes swaps for a terminal.
 func WriteText(w io.Writer, swaps []Swap) error {
 	var b bytes.Buffer
+	writeBugs(&b, swaps)
 	for i, s := range swaps {
 		if i > 0 {
 			b.WriteByte('\n')
@@ -84,6 +89,34 @@ func WriteText(w io.Writer, swaps []Swap) error {
 	return err
 }
 
+// writeBugs writes the bugs of each side that comes from a report. In Markdown, the indented reasons
+// are code blocks.
+func writeBugs(b *bytes.Buffer, swaps []Swap) {
+	write := func(role string, s side) {
+		if len(s.bugs) > 0 {
+			fmt.Fprintf(b, "Bugs of %s (%s):\n\n", s.Name, role)
+		}
+		for _, f := range s.bugs {
+			for line := range strings.Lines(f.Reason) {
+				fmt.Fprintf(b, "    %s\n", strings.Map(dropUnprintable, line))
+			}
+			b.WriteByte('\n')
+		}
+	}
+	for _, s := range swaps {
+		write("TO", s.to)
+		write("FROM", s.from)
+	}
+}
+
+// dropUnprintable keeps a broker's error text from sending commands to the terminal.
+func dropUnprintable(c rune) rune {
+	if !unicode.IsPrint(c) {
+		return -1
+	}
+	return c
+}
+
 // writeNotices writes the opening lines for a terminal, wrapped beside their titles.
 func writeNotices(b *bytes.Buffer, s *Swap) {
 	const width, titleWidth = 100, 12
@@ -107,6 +140,7 @@ var symbols = map[conformance.Direction]string{conformance.Weaker: "▼", confor
 // WriteMarkdown writes swaps as Markdown tables.
 func WriteMarkdown(w io.Writer, swaps []Swap) error {
 	var b bytes.Buffer
+	writeBugs(&b, swaps)
 	for _, s := range swaps {
 		fmt.Fprintf(&b, "## From %s to %s\n\n%s. From: %s. To: %s.\n\n", s.From, s.To, s.summaryLine(), s.FromOf, s.ToOf)
 		for _, c := range s.Caveats {

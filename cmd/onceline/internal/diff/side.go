@@ -24,6 +24,10 @@ type side struct {
 	// earlier lists the older releases that an installed server may be running.
 	earlier []boundary.Earlier
 	mode    string // the name of the embedded target with the same configuration, or else the target's own
+	// documentedAfterAck is the vendor's answer to deliver.redeliver.after-confirmed-ack. A rare
+	// redelivery is neither declared nor observed.
+	documentedAfterAck boundary.Answer
+	bugs               []report.Finding
 }
 
 func (s side) answer(claim boundary.Claim) boundary.Answer { return s.Answers[claim].Answer }
@@ -37,6 +41,26 @@ func (s side) keepsAckedForEver() bool {
 	return known && retention.Default == 0 && s.answer(boundary.DeliverGroupsHistory) == boundary.AllStored
 }
 
+func (s side) mayRedeliverAcked() bool { return s.documentedAfterAck == boundary.Redelivered }
+
+func (s side) hasBug(claim boundary.Claim) bool {
+	return slices.ContainsFunc(s.bugs, func(f report.Finding) bool { return f.Claim == string(claim) })
+}
+
+// observedSide returns the guarantees and the bugs that a report has for t.
+func observedSide(t *report.Target) side {
+	s := side{Guarantees: conformance.Observed(t), mode: cmp.Or(t.Like, t.Name)}
+	for _, f := range t.Findings {
+		if f.IsBug() {
+			s.bugs = append(s.bugs, f)
+		}
+		if f.Claim == string(boundary.DeliverRedeliverAfterAck) {
+			s.documentedAfterAck = boundary.Answer(f.Documented)
+		}
+	}
+	return s
+}
+
 // declaredSide returns the declared guarantees of t, for the release that arg names, if any.
 func declaredSide(t conformance.Target, arg string) ([]side, error) {
 	t, err := explain.AtRelease(t, arg)
@@ -44,6 +68,7 @@ func declaredSide(t conformance.Target, arg string) ([]side, error) {
 		return nil, err
 	}
 	s := side{Guarantees: conformance.Declared(t.Name, t.Boundary), mode: cmp.Or(t.Like, explain.WithoutRelease(t.Name))}
+	s.documentedAfterAck = t.Boundary.Entries[boundary.DeliverRedeliverAfterAck].Documented
 	if t.Real { // an emulator always follows the newest release
 		s.earlier = t.Boundary.Earlier
 	}
@@ -154,7 +179,7 @@ func loadSides(arg string) ([]side, error) {
 	for i := range r.Targets {
 		names = append(names, r.Targets[i].Name)
 		if !one || r.Targets[i].Name == name {
-			out = append(out, side{Guarantees: conformance.Observed(&r.Targets[i]), mode: cmp.Or(r.Targets[i].Like, r.Targets[i].Name)})
+			out = append(out, observedSide(&r.Targets[i]))
 		}
 	}
 	if len(out) == 0 {
