@@ -182,6 +182,9 @@ func (c *conn) ensureStream(ctx context.Context, e broker.Entity, name string) (
 		case !errors.Is(err, jetstream.ErrStreamNotFound):
 			return none, wrapError(ctx, err, "ensure %s: look up its stream", e.Topic)
 		}
+		if choosesPartitions(e) && !c.accountAllowsPartitions(ctx, e) {
+			e.Parallel = false
+		}
 		want := c.streamConfig(e, cmp.Or(name, streamName(e.Topic)))
 		s, err := request(ctx, c, c.api+"STREAM.CREATE."+want.Name, func(ctx context.Context) (jetstream.Stream, error) {
 			return c.createReplicated(ctx, e, want)
@@ -316,15 +319,11 @@ func (c *conn) Delete(ctx context.Context, e broker.Entity) error {
 		if err != nil {
 			return err
 		}
-		var k jetstream.ConsumerConfig
 		if e.Group != "" {
 			stream, consumer, err = c.locateGroup(ctx, e)
 		}
 		if err == nil {
-			k, err = c.lookUpConsumer(ctx, stream, consumer)
-		}
-		if err == nil && k.Metadata[metaTopic] == e.Topic {
-			err = c.deleteConsumers(ctx, stream, consumer, slices.Repeat([]bool{true}, partitionCount(k.Metadata)))
+			err = c.deleteSubscription(ctx, e.Topic, stream, consumer)
 		}
 		if err != nil && !errors.Is(kindOf(err), broker.ErrNotFound) {
 			return wrapError(ctx, err, "delete %s", e.Subscription)
@@ -344,27 +343,54 @@ func (c *conn) Delete(ctx context.Context, e broker.Entity) error {
 	return nil
 }
 
-// deleteConsumers deletes the consumers of a subscription's selected
-// partitions. It deletes the consumer of partition 0 last, because a retry
-// needs the partition count in that consumer's metadata.
-func (c *conn) deleteConsumers(ctx context.Context, stream, name string, selected []bool) error {
-	remove := func(i int) error {
-		if !selected[i] {
-			return nil
-		}
-		consumer := partitionConsumer(name, i)
-		_, err := queryAPI(ctx, c, "CONSUMER.DELETE."+stream+"."+consumer, func(ctx context.Context) (any, error) {
-			return nil, c.js.DeleteConsumer(ctx, stream, consumer)
-		})
-		if err != nil && errors.Is(kindOf(err), broker.ErrNotFound) {
-			return nil
-		}
+// deleteSubscription deletes the consumers that Ensure has created for a subscription. It deletes the
+// first consumer last, so that the subscription is still listed after a failure.
+func (c *conn) deleteSubscription(ctx context.Context, topic, stream, name string) error {
+	first, err := c.lookUpConsumer(ctx, stream, name)
+	if err != nil && !errors.Is(err, jetstream.ErrConsumerNotFound) {
 		return err
 	}
-	if err := eachConcurrently(1, len(selected), remove); err != nil {
+	isOwn := first.Metadata[metaTopic] == topic
+
+	if n := partitionCount(first.Metadata); n == 1 {
+		err = c.deleteOrphans(ctx, topic, stream, name)
+	} else if isOwn {
+		err = eachConcurrently(1, n, func(i int) error { return c.deleteConsumer(ctx, stream, partitionConsumer(name, i)) })
+	}
+	if err != nil || !isOwn {
 		return err
 	}
-	return remove(0)
+	return c.deleteConsumer(ctx, stream, name)
+}
+
+// deleteOrphans deletes the consumers of a subscription's partitions whose first consumer was deleted or
+// replaced, as when an Ensure overlaps a Delete. It skips the consumers that it may not look up.
+func (c *conn) deleteOrphans(ctx context.Context, topic, stream, name string) error {
+	s, err := c.lookUpStream(ctx, stream)
+	if err != nil && !c.lookupDenied(err) {
+		return err
+	}
+	return eachConcurrently(1, topicPartitions(s, topic), func(i int) error {
+		k, err := c.lookUpConsumer(ctx, stream, partitionConsumer(name, i))
+		switch {
+		case errors.Is(err, jetstream.ErrConsumerNotFound), c.lookupDenied(err):
+			return nil
+		case k.Metadata[metaTopic] == topic && slices.Equal(filtersOf(k), partitionFilters(topic, i)):
+			return c.deleteConsumer(ctx, stream, k.Durable)
+		}
+		return err
+	})
+}
+
+// deleteConsumer deletes a consumer, if it exists.
+func (c *conn) deleteConsumer(ctx context.Context, stream, name string) error {
+	_, err := queryAPI(ctx, c, "CONSUMER.DELETE."+stream+"."+name, func(ctx context.Context) (any, error) {
+		return nil, c.js.DeleteConsumer(ctx, stream, name)
+	})
+	if err != nil && errors.Is(kindOf(err), broker.ErrNotFound) {
+		return nil
+	}
+	return err
 }
 
 func (c *conn) deleteStream(ctx context.Context, topic string) error {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"strconv"
 	"strings"
@@ -21,33 +22,32 @@ const defaultAckPending = 20_000
 // maxConcurrentEnsures bounds the consumers that one Ensure looks up or creates at a time.
 const maxConcurrentEnsures = 16
 
-// ensureSubscription creates the subscription's consumer and the consumers of its other
-// partitions. If that exceeds the stream's consumer limit, it deletes the consumers that it
-// created.
+// ensureSubscription creates the subscription's consumer and the consumers of its other partitions.
+//
+// It deletes nothing after a failure. Another replica may have completed the subscription meanwhile,
+// and the server has no conditional delete. The next Ensure creates the missing consumers.
 func (c *conn) ensureSubscription(ctx context.Context, e broker.Entity, s jetstream.StreamConfig, name string) error {
-	first, isNew, err := c.ensureConsumer(ctx, e, s, c.consumerConfig(e, s, name))
-	created := make([]bool, partitionCount(first.Metadata))
-	created[0] = isNew
-	if err == nil {
-		c.warnOfSerialConsumer(e, s, first)
-		err = eachConcurrently(1, len(created), func(i int) (err error) {
-			want := first
-			want.Name, want.Durable = "", partitionConsumer(name, i)
-			want.FilterSubject, want.FilterSubjects = "", []string{partitionPrefix(e.Topic) + strconv.Itoa(i)}
-			want.Metadata = maps.Clone(first.Metadata)
-			delete(want.Metadata, metaPartitions)
-			_, created[i], err = c.ensureConsumer(ctx, e, s, want)
-			return err
-		})
-	}
-	if err == nil && s.Retention == jetstream.InterestPolicy {
-		return c.awaitInterest(ctx, e, s.Name, name, len(created))
-	}
-	if !hasCode(err, jetstream.JSErrCodeMaximumConsumersLimit) {
+	first, err := c.ensureConsumer(ctx, e, s, c.consumerConfig(e, s, name))
+	if err != nil {
 		return err
 	}
-	if undo := c.deleteConsumers(ctx, s.Name, name, created); undo != nil {
-		return errors.Join(err, wrapError(ctx, undo, "delete the incomplete subscription %s", e.Subscription))
+	c.warnOfSerialConsumer(e, s, first)
+
+	partitions := partitionCount(first.Metadata)
+	err = eachConcurrently(1, partitions, func(i int) error {
+		want := first
+		want.Name, want.Durable = "", partitionConsumer(name, i)
+		want.FilterSubject, want.FilterSubjects = "", partitionFilters(e.Topic, i)
+		want.Metadata = maps.Clone(first.Metadata)
+		delete(want.Metadata, metaPartitions)
+		_, err := c.ensureConsumer(ctx, e, s, want)
+		return err
+	})
+	if hasCode(err, jetstream.JSErrCodeMaximumConsumersLimit) {
+		return fmt.Errorf("%w (the group has only some of its %d consumers; repeat Ensure when there is room, or Delete the group to give it up)", err, partitions)
+	}
+	if err == nil && s.Retention == jetstream.InterestPolicy {
+		return c.awaitInterest(ctx, e, s.Name, name, partitions)
 	}
 	return err
 }
@@ -65,30 +65,31 @@ func eachConcurrently(first, end int, f func(i int) error) error {
 
 // ensureConsumer returns the settings of the consumer, and creates the consumer if it is
 // missing.
-func (c *conn) ensureConsumer(ctx context.Context, e broker.Entity, s jetstream.StreamConfig, want jetstream.ConsumerConfig) (none jetstream.ConsumerConfig, created bool, _ error) {
+func (c *conn) ensureConsumer(ctx context.Context, e broker.Entity, s jetstream.StreamConfig, want jetstream.ConsumerConfig) (none jetstream.ConsumerConfig, _ error) {
 	k, err := c.consumer(ctx, s.Name, want.Durable)
 	switch {
 	case err == nil:
-		return k.CachedInfo().Config, false, c.checkConsumer(ctx, e, s, k.CachedInfo(), want, broker.ErrConflict)
+		return k.CachedInfo().Config, c.checkConsumer(ctx, e, s, k.CachedInfo(), want, broker.ErrConflict)
 	case errors.Is(err, jetstream.ErrNotPullConsumer):
-		return none, false, broker.Errorf(broker.ErrConflict, err, "ensure %s: the existing consumer is a push consumer, and the adapter needs a pull consumer", e.Subscription)
+		return none, broker.Errorf(broker.ErrConflict, err, "ensure %s: the existing consumer is a push consumer, and the adapter needs a pull consumer", e.Subscription)
 	case !errors.Is(err, jetstream.ErrConsumerNotFound):
-		return none, false, wrapError(ctx, err, "ensure %s", e.Subscription)
+		return none, wrapError(ctx, err, "ensure %s", e.Subscription)
 	}
 
-	want, err = c.fitConsumerLimit(ctx, e, s, want)
-	if err != nil {
-		return none, false, err
+	if n := partitionCount(want.Metadata); n > 1 {
+		if err := c.checkConsumerLimit(ctx, e, s, want.Durable, n); err != nil {
+			return none, err
+		}
 	}
 	want, err = c.avoidSkippedFilter(e, s, want)
 	if err != nil {
-		return none, false, err
+		return none, err
 	}
 	k, err = c.createReplicatedConsumer(ctx, e, s, want)
 	if err != nil {
-		return none, false, createConsumerError(ctx, err, e, s)
+		return none, createConsumerError(ctx, err, e, s)
 	}
-	return k.CachedInfo().Config, true, c.checkConsumer(ctx, e, s, k.CachedInfo(), want, broker.ErrUnsupported)
+	return k.CachedInfo().Config, c.checkConsumer(ctx, e, s, k.CachedInfo(), want, broker.ErrUnsupported)
 }
 
 // createConsumer creates a consumer. If want has no MaxAckPending, it tries defaultAckPending.
@@ -110,8 +111,8 @@ func createConsumerError(ctx context.Context, err error, e broker.Entity, s jets
 	case e.Group != "" && (hasCode(err, codeFilterNotUnique) || hasCode(err, codeFiltersNotUnique)):
 		return broker.Errorf(broker.ErrUnsupported, err, "ensure group %s of %s: a work-queue stream allows one group; use limits or interest retention", e.Group, e.Topic)
 	case hasCode(err, jetstream.JSErrCodeMaximumConsumersLimit):
-		return broker.Errorf(broker.ErrRefused, err, "ensure %s: stream %s has too many consumers, and an ordered group needs one per partition; "+
-			"delete unused groups, or raise max_consumers of the stream or account (NATS-F-602)", e.Subscription, s.Name)
+		return broker.Errorf(broker.ErrRefused, err, "ensure %s: stream %s has too many consumers, and an ordered group needs one per partition; %s",
+			e.Subscription, s.Name, consumerLimitRemedy)
 	case hasCode(err, codeInsufficient) && s.Replicas > 1:
 		return wrapError(ctx, err, "ensure %s: the subscription can't start, because the servers have no room for a consumer with the %d replicas of stream %s; "+
 			"if they are all up, raise their max_ha_assets (an ordered group needs one asset per partition), or use one replica in both the stream and the URL", e.Subscription, s.Replicas, s.Name)

@@ -3,10 +3,10 @@ package nats
 import (
 	"context"
 	"fmt"
-	"strconv"
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/onceline/onceline/adapters/internal/mismatch"
 	"github.com/onceline/onceline/broker"
 )
 
@@ -22,56 +22,26 @@ func requestedPartitions(e broker.Entity) int {
 	return max(e.Partitions, 1)
 }
 
-// fitConsumerLimit returns the settings for a new consumer in place of want. If the stream has no room
-// for a consumer per partition, the subscription gets one consumer for all partitions.
-//
-// That can't wait until the server refuses a consumer. The subscription's first consumer would have to
-// be replaced, and another replica may already use it.
-func (c *conn) fitConsumerLimit(ctx context.Context, e broker.Entity, s jetstream.StreamConfig, want jetstream.ConsumerConfig) (jetstream.ConsumerConfig, error) {
-	needed := partitionCount(want.Metadata)
-	if !choosesPartitions(e) || needed == 1 {
-		return want, nil
+// accountAllowsPartitions reports whether a new stream for e could have a consumer for each partition.
+// If not, partitions would rule out every ordered group.
+func (c *conn) accountAllowsPartitions(ctx context.Context, e broker.Entity) bool {
+	limit, isTiered := 0, false
+	if c.choosesReplicas(e) {
+		limit, isTiered = c.accountConsumerLimit(ctx, mismatch.DurableReplicas)
 	}
-	hasRoom, err := c.hasRoomForConsumers(ctx, s.Name, needed)
-	if err != nil {
-		return want, wrapError(ctx, err, "ensure %s: look up the limit of consumers", e.Subscription)
+	if !isTiered { // an account refuses the replica counts for which it has no tier
+		limit, _ = c.accountConsumerLimit(ctx, c.opts.replicas)
 	}
-	if hasRoom {
-		return want, nil
-	}
-
-	e.Ordered = false // selects the filter for all partitions
-	single := c.consumerConfig(e, s, want.Durable)
-	single.MaxAckPending = want.MaxAckPending
-	return single, nil
-}
-
-// hasRoomForConsumers reports whether the limits that the user may read allow n more consumers in a
-// stream (NATS-F-602).
-func (c *conn) hasRoomForConsumers(ctx context.Context, stream string, n int) (bool, error) {
-	s, err := c.stream(ctx, stream)
-	if err != nil {
-		return false, err
-	}
-	account, err := queryAPI(ctx, c, "INFO", c.js.AccountInfo)
-	if c.lookupDenied(err) {
-		account = new(jetstream.AccountInfo)
-	} else if err != nil {
-		return false, err
-	}
-
-	info := s.CachedInfo()
-	tier := account.Tiers["R"+strconv.Itoa(info.Config.Replicas)]
-	allows := func(limit int) bool { return limit <= 0 || info.State.Consumers+n <= limit }
-	return allows(info.Config.MaxConsumers) && allows(account.Limits.MaxConsumers) && allows(tier.Limits.MaxConsumers), nil
+	return limit == 0 || limit >= orderedPartitions
 }
 
 // warnOfSerialStream reports a stream that lacks the partitions for Entity.Parallel.
 func (c *conn) warnOfSerialStream(e broker.Entity, s jetstream.StreamConfig) {
 	if choosesPartitions(e) && topicPartitions(s, e.Topic) == 1 {
 		c.mismatches.Reportf(&c.Monitor, "nats: topic %s has no partitions in stream %s, so an ordered group handles one message at a time despite Parallel; "+
-			"use a new topic whose first Ensure has Ordered and Parallel, and whose subjects below %s no other stream captures, or remove Parallel",
-			e.Topic, s.Name, partitionRoot+"TOPIC")
+			"remove Parallel, or use a new topic whose first Ensure has Ordered and Parallel "+
+			"(if this topic's had both, check that the account's max_consumers is at least %d, and that no other stream captures %s*)",
+			e.Topic, s.Name, orderedPartitions, partitionPrefix(e.Topic))
 	}
 }
 
@@ -79,8 +49,18 @@ func (c *conn) warnOfSerialStream(e broker.Entity, s jetstream.StreamConfig) {
 func (c *conn) warnOfSerialConsumer(e broker.Entity, s jetstream.StreamConfig, k jetstream.ConsumerConfig) {
 	if n := topicPartitions(s, e.Topic); e.Parallel && e.Ordered && partitionCount(k.Metadata) < n {
 		c.mismatches.Reportf(&c.Monitor, "nats: subscription %s has one consumer for all partitions, so it handles one message at a time despite Parallel; "+
-			"create it again when max_consumers of the stream and the account has room for %d consumers (NATS-F-602), or remove Parallel", e.Subscription, n)
+			"use a new group, which gets %d consumers, or remove Parallel", e.Subscription, n)
 	}
+}
+
+// isFurtherPartition reports whether r receives a partition other than its subscription's first.
+func (r *receiver) isFurtherPartition() bool { return r.name() != r.source }
+
+// warnOfAssumedPartition reports, once per subscription, that a partition's consumer doesn't respond.
+// Without a lookup, a consumer that never existed looks the same as a consumer without a leader.
+func (r *receiver) warnOfAssumedPartition() {
+	r.c.mismatches.Reportf(r.Monitor, "nats: subscription %s is assumed to have a consumer for each of %d partitions, but some don't respond, and are polled until they do; "+
+		"if it has fewer, allow the lookup or state Entity.Partitions, and otherwise check that its Ensure succeeds", r.source, r.settings.Load().partitions)
 }
 
 // withAssumedPartitions adds the assumed number of partitions, and the remedy for a wrong one, to an

@@ -99,42 +99,20 @@ func TestEightReplicasStartAtOnce(t *testing.T) {
 	}
 }
 
-func TestParallelGroupBeyondTheConsumerLimitGetsOneConsumer(t *testing.T) {
+func TestParallelGroupKeepsItsSingleConsumer(t *testing.T) {
 	t.Parallel()
-	const limit = 40
-	for _, scope := range []string{"stream", "account"} {
-		t.Run(scope, func(t *testing.T) {
-			t.Parallel()
-			g := startGuarded(t)
-			c, e := dialTo(t, g.url()), parallelGroup(t)
-			if scope == "stream" {
-				s := connOf(t, c).streamConfig(e, streamName(e.Topic))
-				s.MaxConsumers = limit
-				provision(t, c, s)
-			} else {
-				limits := server.JetStreamAccountLimits{MaxStore: -1, MaxMemory: -1, MaxStreams: -1, MaxConsumers: limit}
-				if err := g.GlobalAccount().UpdateJetStreamLimits(map[string]server.JetStreamAccountLimits{"": limits}); err != nil {
-					t.Fatal(err)
-				}
-			}
-			at.WantEnsureWarnings(t, c, e)
-
-			e.Group = "second"
-			at.WantEnsureWarnings(t, c, e, "max_consumers")
-			at.WantEnsureWarnings(t, dialTo(t, g.url()), withoutParallel(e))
-			if err := broker.Require(guard(t), c, e, broker.KeyOrder); err != nil {
-				t.Error(err)
-			}
-			wantDelivery(t, c, e)
-		})
-	}
+	e := broker.Entity{Topic: entity(t).Topic, Group: "billing", Ordered: true, Parallel: true}
+	at.Ensure(t, dialTo(t, shared.ClientURL()+"?max-ack-pending=1"), broker.Entity{Topic: e.Topic, Group: e.Group, Partitions: 4})
+	c := dialShared(t)
+	at.WantEnsureWarnings(t, c, e, "one consumer for all partitions")
+	wantDelivery(t, c, e)
 }
 
 func TestParallelTopicWhoseSubjectsAreTakenGetsNoPartitions(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, connect func() broker.Conn) {
 		c, e := connect(), parallelGroup(t)
 		provision(t, c, jetstream.StreamConfig{Name: streamName(e.Topic + "-other"), Subjects: []string{partitionPrefix(e.Topic) + ">"}})
-		at.WantEnsureWarnings(t, c, e, "no other stream captures")
+		at.WantEnsureWarnings(t, c, e, "no other stream captures "+partitionPrefix(e.Topic)+"*")
 		wantDelivery(t, c, e)
 	})
 }
@@ -184,7 +162,7 @@ func TestParallelGroupWithDeniedLookups(t *testing.T) {
 	}
 }
 
-func TestWronglyAssumedPartitionsFailWithTheRemedy(t *testing.T) {
+func TestWronglyAssumedPartitionsFailAPublishWithTheRemedy(t *testing.T) {
 	t.Parallel()
 	g, e := startGuarded(t), parallelGroup(t)
 	at.Ensure(t, dialTo(t, g.url()), withoutParallel(e))
@@ -196,10 +174,30 @@ func TestWronglyAssumedPartitionsFailWithTheRemedy(t *testing.T) {
 	if receipts, err := p.Publish(guard(t), at.Message("m")); receipts[0].Verdict != broker.Refused || !strings.Contains(err.Error(), remedy) {
 		t.Errorf("got %v, %v", receipts[0].Verdict, err)
 	}
+}
+
+func TestReceiverWithWronglyAssumedPartitionsWorksAndWarnsOnce(t *testing.T) {
+	t.Parallel()
+	g, e := startGuarded(t), parallelGroup(t)
+	admin := dialTo(t, g.url())
+	at.Ensure(t, admin, withoutParallel(e))
+	p := at.OpenPublisher(t, admin, e.Topic)
+	g.permit(t, deny("$JS.API.STREAM.>", "$JS.API.CONSUMER.INFO.>"))
+	c := dialTo(t, g.url(), quiet())
+	var reports []string
+	stop := broker.WatchErrors(c, func(err error) { reports = append(reports, err.Error()) })
+
 	r := at.Subscribe(t, c, e)
-	reports := at.WatchErrors(t, r)
-	at.Eventually(t, "a failed pull with the remedy", func() bool {
-		_, _ = r.Receive(at.Context(t, maxExpiry), 1)
-		return slices.ContainsFunc(reports.Of(broker.ErrUnavailable), func(err error) bool { return strings.Contains(err.Error(), remedy) })
-	})
+	for _, m := range at.Backlog(2*orderedPartitions, 4) { // the missing partitions are pulled meanwhile
+		at.Publish(t, p, m)
+		d := at.ReceiveOne(t, r)
+		if d.ID != m.ID {
+			t.Fatalf("got %s, want %s", d.ID, m.ID)
+		}
+		at.Ack(t, *d)
+	}
+	stop()
+	if len(reports) != 2 || !strings.Contains(reports[0], "the lookup was denied") || !strings.Contains(reports[1], "state Entity.Partitions") {
+		t.Errorf("the reports are %q", reports)
+	}
 }

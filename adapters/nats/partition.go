@@ -77,6 +77,11 @@ func partitionConsumer(subscription string, i int) string {
 	return streamName(subscription + "~partition-" + strconv.Itoa(i))
 }
 
+// partitionFilters returns the filters of the consumer of partition i, if that is not the first.
+func partitionFilters(topic string, i int) []string {
+	return []string{partitionPrefix(topic) + strconv.Itoa(i)}
+}
+
 // missesPartitions reports whether the existing consumer would never receive the messages of
 // a partition that the requested consumer covers.
 func missesPartitions(has, want jetstream.ConsumerConfig) bool {

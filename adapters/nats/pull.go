@@ -291,13 +291,13 @@ func (t *pullCollector) handleStatus(m *natsgo.Msg) (e pullEnd, over bool, err e
 		}
 		return pullEnded, true, nil
 	case "503":
+		if t.s.assumed && choosesPartitions(r.stated) && r.isFurtherPartition() {
+			r.warnOfAssumedPartition()
+			return pullEnded, true, nil // a retry would hold up the partitions that exist
+		}
 		// The consumer was deleted or has no leader. Force a lookup to find out which.
 		r.link = nil
-		cause := natsgo.ErrNoResponders
-		if t.s.assumed {
-			cause = withAssumedPartitions(cause, r.stated, t.s.partitions)
-		}
-		return pullSilent, true, broker.Errorf(errRetry, cause, "pull")
+		return pullSilent, true, broker.Errorf(errRetry, natsgo.ErrNoResponders, "pull")
 	case "409":
 		return t.handleConflict(text)
 	}

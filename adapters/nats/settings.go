@@ -58,13 +58,15 @@ func (r *receiver) loadSettings(ctx context.Context) error {
 	assumed := r.c.lookupDenied(err)
 	switch {
 	case assumed && r.settings.Load() != nil:
-		r.c.warnOnce("subscription "+r.name(), err)
+		r.c.warnOnce("subscription "+r.source, err)
 		return nil
 	case assumed:
 		cfg = r.assumedConsumer(ctx)
 		r.c.warnOnce("subscription "+r.name(), withAssumedPartitions(err, r.stated, partitionCount(cfg.Metadata)))
 	case errors.Is(err, jetstream.ErrNotPullConsumer):
 		return broker.Errorf(broker.ErrUnsupported, err, "subscription %s", r.name())
+	case errors.Is(err, jetstream.ErrConsumerNotFound) && r.isFurtherPartition():
+		return wrapError(ctx, err, "subscription %s lacks its consumer %s, which Ensure creates", r.source, r.consumer)
 	case err != nil:
 		return wrapError(ctx, err, "subscription %s", r.name())
 	}

@@ -1,0 +1,97 @@
+package nats
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"sync/atomic"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/onceline/onceline/broker"
+)
+
+const consumerLimitRemedy = "raise max_consumers of the stream or account (NATS-F-602), delete unused groups, or use a new topic with fewer Partitions"
+
+// checkConsumerLimit refuses a new subscription with n consumers if a limit that the user may read has
+// no room for them. That spares the user an incomplete subscription, but reserves nothing.
+func (c *conn) checkConsumerLimit(ctx context.Context, e broker.Entity, s jetstream.StreamConfig, name string, n int) error {
+	limit, isTiered := c.accountConsumerLimit(ctx, s.Replicas)
+	if s.MaxConsumers > 0 && (limit == 0 || s.MaxConsumers <= limit) {
+		limit, isTiered = s.MaxConsumers, false
+	}
+	if limit == 0 {
+		return nil
+	}
+
+	stream, err := c.stream(ctx, s.Name)
+	if err != nil {
+		return wrapError(ctx, err, "ensure %s: count the consumers of %s", e.Subscription, s.Name)
+	}
+	used := stream.CachedInfo().State.Consumers
+	if used+n > limit { // that count includes consumers to which the limit doesn't apply
+		if all, err := c.listConsumers(ctx, stream); err == nil {
+			used = countLimited(all, s, isTiered)
+		}
+	}
+	if used+n <= limit {
+		return nil
+	}
+
+	// The count may include this subscription's own consumers, so look for them after counting.
+	hasBegun, err := c.hasAnyConsumer(ctx, s.Name, name, n)
+	if err != nil {
+		return wrapError(ctx, err, "ensure %s", e.Subscription)
+	}
+	if hasBegun {
+		return nil
+	}
+	return broker.Errorf(broker.ErrRefused, jetstream.ErrMaximumConsumersLimit, "ensure %s: an ordered group needs a consumer for each of %d partitions, "+
+		"but stream %s already has %d of at most %d; %s", e.Subscription, n, s.Name, used, limit, consumerLimitRemedy)
+}
+
+// accountConsumerLimit returns the account's limit of consumers in a stream with the given replicas, and
+// whether each replica count has its own limit. It returns 0 if there is no limit or the lookup fails.
+func (c *conn) accountConsumerLimit(ctx context.Context, replicas int) (limit int, isTiered bool) {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	account, err := queryAPI(ctx, c, "INFO", c.js.AccountInfo)
+	if err != nil {
+		return 0, false
+	}
+	if tier, ok := account.Tiers["R"+strconv.Itoa(max(replicas, 1))]; ok {
+		return max(tier.Limits.MaxConsumers, 0), true
+	}
+	return max(account.Limits.MaxConsumers, 0), false
+}
+
+// countLimited returns the number of a stream's consumers that count towards its limit (NATS-F-602).
+func countLimited(consumers []*jetstream.ConsumerInfo, s jetstream.StreamConfig, isTiered bool) (n int) {
+	for _, k := range consumers {
+		replicas := k.Config.Replicas
+		if replicas == 0 && k.Config.Durable == "" && s.Retention == jetstream.LimitsPolicy {
+			replicas = 1
+		}
+		inOtherTier := isTiered && replicas > 0 && replicas < s.Replicas
+		feedsAStream := k.Config.AckPolicy == jetstream.AckFlowControlPolicy
+		if !inOtherTier && !feedsAStream {
+			n++
+		}
+	}
+	return n
+}
+
+// hasAnyConsumer reports whether any of a subscription's n partitions has a consumer.
+func (c *conn) hasAnyConsumer(ctx context.Context, stream, name string, n int) (bool, error) {
+	var found atomic.Bool
+	err := eachConcurrently(0, n, func(i int) error {
+		_, err := c.consumer(ctx, stream, partitionConsumer(name, i))
+		if err == nil {
+			found.Store(true)
+		} else if !errors.Is(err, jetstream.ErrConsumerNotFound) {
+			return err
+		}
+		return nil
+	})
+	return found.Load(), err
+}
