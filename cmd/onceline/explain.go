@@ -35,6 +35,9 @@ sure it is. A term may also be in the ID of a claim that cites the fact. Case, s
 punctuation are ignored, and short forms such as dlq and modack work too. Matching facts about
 the dedup stores' databases (PG-F, RED-F) come last. A fact's ID prints that fact.
 
+Terms also search the adapter's advice, which names settings such as Entity.Parallel. Matching
+advice selects the facts that it cites, and is printed after all facts.
+
 Where releases differ, as RabbitMQ's do, @RELEASE selects one. The default is the target's pinned
 release, or else the newest.`,
 		Example: `  onceline explain kafka
@@ -73,6 +76,9 @@ func (f *explainFlags) printFacts(w io.Writer, args []string) error {
 	}
 	if !f.json {
 		explain.WriteFacts(w, facts, ts)
+		if !explain.IsFactID(args[0]) {
+			explain.WriteNotes(w, ts, args[1:])
+		}
 		return nil
 	}
 	if err := cli.WriteJSON(w, facts); err != nil {

@@ -39,17 +39,19 @@ func FactsByID(ids []string) ([]report.Fact, error) {
 var databaseVendors = []string{"MY", "PG", "RED"}
 
 // SearchFacts returns the facts about the brokers of ts that contain every term, in their text or
-// in the ID of a claim that cites them. It ignores case, spaces and punctuation, so that
-// "receipt handle" also finds ReceiptHandle. Matching facts about databases come last.
+// in the ID of a claim that cites them, and the sources of the notes that contain every term. It
+// ignores case, spaces and punctuation, so that "receipt handle" also finds ReceiptHandle. Matching
+// facts about databases come last.
 func SearchFacts(ts []conformance.Target, terms []string) ([]report.Fact, error) {
 	if i := slices.IndexFunc(terms, func(term string) bool { return fold(term) == "" }); i >= 0 {
 		return nil, fmt.Errorf("the term %q has no letter or digit", terms[i])
 	}
-	vendors := map[string]bool{}
+	vendors, citedByNote := map[string]bool{}, map[string]bool{}
 	for _, t := range ts {
 		for _, e := range t.Boundary.Entries {
 			for _, id := range e.Sources {
 				vendors[vendorOf(id)] = true
+				citedByNote[id] = citedByNote[id] || containsAll(e.Note, terms)
 			}
 		}
 	}
@@ -60,9 +62,8 @@ func SearchFacts(ts []conformance.Target, terms []string) ([]report.Fact, error)
 			continue
 		}
 		f := docs.Facts()[id]
-		text := fold(f.ID + f.Text + f.Numbers + strings.Join(claimsCiting(id, ts), " "))
-		lacks := func(term string) bool { return !containsTerm(text, fold(term)) }
-		if slices.ContainsFunc(terms, lacks) {
+		text := f.ID + f.Text + f.Numbers + strings.Join(claimsCiting(id, ts), " ")
+		if !citedByNote[id] && !containsAll(text, terms) {
 			continue
 		}
 		if slices.Contains(databaseVendors, vendorOf(id)) {
@@ -87,6 +88,12 @@ var synonyms = map[string][]string{
 	"modack":      {"modifyackdeadline"},
 	"autoack":     {"autocommit", "receiveanddelete"},
 	"rebalancing": {"rebalance"},
+}
+
+// containsAll reports whether text contains every term.
+func containsAll(text string, terms []string) bool {
+	text = fold(text)
+	return !slices.ContainsFunc(terms, func(term string) bool { return !containsTerm(text, fold(term)) })
 }
 
 // containsTerm reports whether text contains term or a synonym. Both must be folded.
@@ -134,6 +141,23 @@ func WriteFacts(w io.Writer, facts []report.Fact, ts []conformance.Target) {
 			if line[1] != "" {
 				writeWrapped(w, "    ", line[0]+": "+line[1], unlimited)
 			}
+		}
+	}
+}
+
+// WriteNotes writes the notes of ts that contain every term. Unlike the vendor's facts, notes name
+// Onceline's own settings.
+func WriteNotes(w io.Writer, ts []conformance.Target, terms []string) {
+	for _, c := range conformance.Claims() {
+		modes := map[string][]string{}
+		for _, t := range ts {
+			if note := t.Boundary.Entries[c.ID].Note; containsAll(note, terms) {
+				modes[note] = append(modes[note], t.Name)
+			}
+		}
+		for _, note := range slices.Sorted(maps.Keys(modes)) {
+			fmt.Fprintf(w, "\nAdvice on %s%s\n", c.ID, onlyOn(modes[note], ts))
+			writeWrapped(w, "  ", note, unlimited)
 		}
 	}
 }
