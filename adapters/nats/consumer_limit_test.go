@@ -3,6 +3,7 @@ package nats
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -92,6 +93,8 @@ func TestParallelGroupBeyondTheAccountsLimitCreatesNothing(t *testing.T) {
 			g.limitConsumers(t, tier, 40)
 			c := dialTo(t, g.url(), quiet())
 			at.WantEnsureWarnings(t, c, e)
+			// The server reports a tier of UpdateJetStreamLimits only once it has stored a message.
+			at.Publish(t, at.OpenPublisher(t, c, e.Topic), at.Message("m"))
 
 			e.Group = "second"
 			wantRemedy(t, c.Ensure(guard(t), e), broker.ErrRefused, "raise max_consumers")
@@ -173,6 +176,33 @@ func TestGroupsThatRaceForTheLimitAreCompletedOrDeleted(t *testing.T) {
 	wantDelivery(t, slow, kept)
 	deleteGroup(t, slow, kept)
 	wantConsumers(t, slow, kept.Topic, 0)
+}
+
+func TestReplicasOfTwoGroupsStartAtOnceWithRoomForOne(t *testing.T) {
+	t.Parallel()
+	g, kept := startGuarded(t), parallelGroup(t)
+	g.limitConsumers(t, "", 40)
+	givenUp := kept
+	givenUp.Group = "given-up"
+	var replicas sync.WaitGroup
+	for _, e := range slices.Repeat([]broker.Entity{kept, givenUp}, 4) {
+		c := dialTo(t, g.url(), Interest())
+		replicas.Go(func() {
+			for range 2 {
+				if err := c.Ensure(guard(t), e); err != nil {
+					wantRemedy(t, err, broker.ErrRefused, "raise max_consumers")
+				}
+			}
+		})
+	}
+	replicas.Wait()
+
+	c := dialTo(t, g.url(), Interest())
+	deleteGroup(t, c, givenUp)
+	at.WantEnsureWarnings(t, c, kept)
+	wantDelivery(t, c, kept)
+	deleteGroup(t, c, kept)
+	wantConsumers(t, c, kept.Topic, 0)
 }
 
 func TestPartitionsWithoutAFirstConsumerAreAdoptedOrDeleted(t *testing.T) {
