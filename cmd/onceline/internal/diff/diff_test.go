@@ -64,6 +64,8 @@ func TestOpeningLinesNameOnlyWhatIsNew(t *testing.T) {
 		{"rabbitmq", "kafka", "One replica works per partition", "stored twice"},
 		{"sqs", "kafka-group-3", "restart repeats the acked messages", "for ever"},
 		{"kafka", "nats", "stay stored for ever", "A new group"},
+		{"nats", "rabbitmq", "Even with Entity.Parallel", "lets"},
+		{"kafka", "rabbitmq-classic", "Entity.Parallel lets", "Even with"},
 		{"sqs-fifo", "nats", "The default dedup window is 2 min", "reuses an ID"},
 		{"servicebus", "sqs-fifo", "The dedup window is always 5 min", "after a confirmed ack"},
 		{"nats", "sqs", "redelivered after a confirmed ack", "Not compared"},

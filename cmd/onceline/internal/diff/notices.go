@@ -95,6 +95,8 @@ var subjects = []subject{{
 		{also: inMode("kafka-group"), text: "One replica works per partition, and a topic has one by default; set Entity.Parallel."},
 		{claim: boundary.DeliverOrderHeadOfLine, answer: boundary.AllWait, text: "With Entity.Ordered, one message is in flight by default, and a failing one stops all keys."},
 		{also: inMode("nats"), text: "Entity.Parallel lets up to 32 ordered keys run in parallel; a failing one stops its partition."},
+		{also: inMode("rabbitmq-quorum"), text: "Even with Entity.Parallel, an ordered queue handles one message at a time."},
+		{also: inMode("rabbitmq-classic"), text: "Entity.Parallel lets ordered keys run in parallel."},
 		{claim: boundary.DeliverOrderReplicas, answer: boundary.Standby, text: "With Entity.Ordered, only one replica works."},
 		{also: inMode("rabbitmq-stream"), text: "A stream has one working replica even without Entity.Ordered."},
 		{claim: boundary.DeliverOrderReplicas, answer: boundary.Duplicates, text: "Every replica gets every message."},
