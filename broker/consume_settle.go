@@ -230,6 +230,13 @@ func (s *settler) checkAllPending() {
 			break
 		}
 	}
+
+	s.mu.Lock()
+	isLog := s.limits.CumulativeAcks
+	s.mu.Unlock()
+	if !isLog { // a queue redelivers the message of a Pending nack, as intended
+		s.pending = slices.DeleteFunc(s.pending, func(p pendingSettle) bool { return p.action == Nack })
+	}
 	if n := len(s.pending); n > 0 {
 		s.report(Errorf(ErrUnknownOutcome, nil, "shutting down with %s not committed, from %q on, because earlier messages are unsettled; "+
 			"the messages may be redelivered", amount(n, "settle"), s.pending[0].id))

@@ -16,7 +16,7 @@ func (c *consumer) warnf(format string, args ...any) {
 // warnOfSetup logs the options that the receiver can't honour.
 func (c *consumer) warnOfSetup() {
 	limits := limitsOf(c.r)
-	if c.opts.Workers > 1 && limits.OneAtATime {
+	if c.opts.Workers > 1 && limits.OneAtATime && !c.isSerialExplained() {
 		c.warnf("only one of %d workers can be busy, because the subscription delivers one message at a time. "+
 			"To handle keys in parallel, create the topic and the group with Entity.Parallel. "+
 			"A RabbitMQ quorum queue needs ordered-window in the URL instead, which rules out Entity.MaxDeliveries. "+
@@ -36,6 +36,11 @@ func (c *consumer) warnOfSetup() {
 		c.warnf("the wrapper %T turns streaming off, which can make receiving many times slower. "+
 			"Give it a Streamer method; see broker.StreamerOf.", c.r)
 	}
+}
+
+func (c *consumer) isSerialExplained() bool {
+	var explained receiveloop.SerialExplained
+	return receiveloop.Provides(c.r, &explained) && bool(explained)
 }
 
 // warnOfUnstatedLimit logs a delivery limit that ends retries which the program has not limited, as

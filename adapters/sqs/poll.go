@@ -60,7 +60,10 @@ type poll struct {
 	// Guarded by the receiver's mutex.
 	wanted   bool      // a Receive waits
 	left     time.Time // when the last Receive stopped waiting
+	answered bool      // the request has ended, although its messages may still wait for a Receive
 	finished bool
+	// leftByStream is set if a cancelled Pull has left the poll, and no call has taken it over.
+	leftByStream bool
 
 	out []types.Message // set before done is closed
 	err error
@@ -82,6 +85,7 @@ func (r *receiver) run(p *poll) {
 	r.adjustLinkLimit(p, len(out), err)
 
 	r.mu.Lock()
+	p.answered = true
 	if len(out) > 0 && r.open == p {
 		r.awaitHandoverLocked(p)
 	}
@@ -177,6 +181,7 @@ func (r *receiver) takeOver() *poll {
 	p := r.open
 	if p != nil {
 		p.wanted = true
+		p.leftByStream = false
 		select {
 		case r.takenOver <- struct{}{}:
 		default:

@@ -91,7 +91,7 @@ func (s *settling) plan() {
 				s.moves = append(s.moves, i)
 				continue
 			}
-			s.change(i, ceilSeconds(op.Settlement.Delay))
+			s.change(i, ceilSeconds(s.nackDelay(i, now)))
 		}
 	}
 }
@@ -151,6 +151,13 @@ func (s *settling) nackable(i int, now time.Time) bool {
 		return false
 	}
 	return true
+}
+
+// nackDelay returns the delay of op i, raised to minNackDelay if the twelve hours that SQS allows
+// have room for that (SQS-F-18).
+func (s *settling) nackDelay(i int, now time.Time) time.Duration {
+	limit := maxLease - now.Sub(s.held(i).slab.asked) - time.Second
+	return max(s.ops[i].Settlement.Delay, min(s.r.minNackDelay(), limit))
 }
 
 // extend requests the given delay or the queue's lease, up to the total of twelve hours

@@ -3,10 +3,14 @@ package sqs
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
 )
+
+// pollEndMargin allows for a poll that takes longer to reach SQS than a later nack does.
+const pollEndMargin = 100 * time.Millisecond
 
 // PullLimits implements driver.PullingReceiver. Concurrent polls keep a FIFO queue's order,
 // because SQS returns no messages of a group while others of that group are in flight.
@@ -20,6 +24,7 @@ func (r *receiver) PullLimits() driver.PullLimits {
 func (r *receiver) Pull(ctx context.Context, most int, out *driver.Batch) error {
 	select {
 	case r.receiving <- struct{}{}:
+		defer r.markLeftPoll()
 		return r.receive(ctx, most, batchSize, out)
 	default:
 	}
@@ -27,6 +32,28 @@ func (r *receiver) Pull(ctx context.Context, most int, out *driver.Batch) error 
 		return cmp.Or(context.Cause(ctx), broker.Errorf(broker.ErrClosed, nil, "receive from %s", r.q.Name))
 	}
 	return r.pollExtra(ctx, most, out)
+}
+
+// markLeftPoll marks the poll that a cancelled Pull has left running, if there is one.
+func (r *receiver) markLeftPoll() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if p := r.open; p != nil && !p.wanted {
+		p.leftByStream = true
+	}
+}
+
+// minNackDelay returns how long a nacked message must stay invisible to outlast the poll that a
+// stopped stream has left. That poll would receive and release the message, which costs a second
+// delivery. The poll of a direct Receive delays no nack, because the next call usually takes it over.
+func (r *receiver) minNackDelay() time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	p := r.open
+	if p == nil || !p.leftByStream || p.answered {
+		return 0
+	}
+	return max(p.wait+pollEndMargin-time.Since(p.began), 0)
 }
 
 // pollExtra makes one poll of at most a second, and always waits for its end. If such polls

@@ -31,3 +31,7 @@ func Provides(of interface{ As(target any) bool }, target any) (ok bool) {
 // ForOtherGroup is a target for the As method of a delivery, which sets it to true if the delivery
 // is a redriven copy that is addressed to another group.
 type ForOtherGroup bool
+
+// SerialExplained is a target for the As method of a receiver that delivers one message at a time.
+// As sets it to true if the adapter is responsible for warning of that, so that Consume doesn't.
+type SerialExplained bool

@@ -41,6 +41,8 @@ type channel struct {
 	batches []*deliveryBatch                  // batches that may have unsettled deliveries
 	timers  map[*inFlightDelivery]*time.Timer // delayed nacks that the receiver holds
 	order   *keyOrder                         // nil without an ordered window; set before the first delivery
+
+	withheld withheldNacks // guarded by mu
 }
 
 // inFlightDelivery is one delivery in flight.
@@ -49,6 +51,8 @@ type inFlightDelivery struct {
 	ch       *channel
 	consumer *consumer // nil unless a flow received it
 	expired  bool      // its lease ended while it was unsettled; guarded by ch.mu
+
+	wasWithheld bool // see withheldNacks; guarded by ch.mu
 
 	// These fields are set only on an ordered subscription that prefetches
 	// several messages (see keyOrder).
@@ -88,6 +92,7 @@ func newChannel(s *session, ch *amqp.Channel) *channel {
 		}
 		c.timers = nil
 		c.batches = nil
+		c.withheld.take()
 		c.mu.Unlock()
 	}
 	if !s.client.tasks.Go(watch) { // the client was closed meanwhile

@@ -147,7 +147,9 @@ func (s *settleCall) nackAfterDelay(i int, x *inFlightDelivery) {
 			return
 		}
 		delete(c.timers, x)
-		c.requeueLocked(x, true)
+		if !c.withholdLocked(x) {
+			c.requeueLocked(x, true)
+		}
 	})
 	what.Outcome.State = broker.Pending
 }

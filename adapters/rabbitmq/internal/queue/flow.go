@@ -78,8 +78,11 @@ func (r *receiver) StartStream() { r.streaming = true }
 
 // StopStream implements driver.StreamingReceiver. It cancels the flow's
 // consumers and requeues their buffered deliveries. If ctx ends first, that
-// work continues in the background.
+// work continues in the background. A standing consumer stays open; see [withheldNacks].
 func (r *receiver) StopStream(ctx context.Context) {
+	if r.prefetch() > 0 {
+		r.startWithholding()
+	}
 	f := r.flow
 	r.streaming, r.flow = false, nil
 	if f == nil {

@@ -97,8 +97,11 @@ func (r *receiver) watchWindow(c *channel, st *standingConsumer, prefetch int) <
 		return recheck
 	}
 	remedy := "raise the URL parameter window, or remove it unless the queue is auto-delete"
-	if r.entity.Ordered {
-		remedy = "on an ordered queue, one slow, postponed or failing key can fill the prefetch count that ordered-window sets"
+	switch {
+	case r.entity.Ordered && prefetch == 1:
+		remedy = "this ordered queue delivers one message at a time, so a slow, postponed or failing message blocks all keys"
+	case r.entity.Ordered:
+		remedy = "on an ordered queue, one slow, postponed or failing key can fill the prefetch count, which the URL parameter ordered-window can raise"
 	}
 	r.c.consume.tasks.Go(func() {
 		if r.hasReadyMessages(c) {

@@ -14,6 +14,7 @@ import (
 	"github.com/onceline/onceline/adapters/rabbitmq/internal/config"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
+	"github.com/onceline/onceline/internal/receiveloop"
 )
 
 const (
@@ -62,8 +63,9 @@ type receiver struct {
 	standing   *standingConsumer
 
 	// Only the single caller of Receive, StartStream and StopStream uses these fields.
-	streaming bool
-	flow      *flow
+	streaming   bool
+	flow        *flow
+	withholding *channel // the channel that withholds nacks since StopStream, or nil
 
 	closing chan struct{}
 	life    context.Context // ends with closing
@@ -254,6 +256,11 @@ func (r *receiver) acquireToken(ctx context.Context) error {
 // The SDK's calls take no context, so they run in a goroutine, which the next
 // Receive waits for.
 func (r *receiver) Receive(ctx context.Context, most int, out *driver.Batch) error {
+	if c := r.withholding; c != nil {
+		r.withholding = nil
+		c.stopWithholding()
+	}
+
 	switch {
 	case r.streaming && r.prefetch() == 0:
 		return r.receiveFlow(ctx, most, out)
@@ -344,6 +351,11 @@ func (r *receiver) backOff(ctx context.Context, failures int) {
 }
 
 func (r *receiver) As(target any) bool {
+	if explained, ok := target.(*receiveloop.SerialExplained); ok {
+		*explained = receiveloop.SerialExplained(r.entity.Parallel) // see warnIfSerial
+		return true
+	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if t, ok := target.(**amqp.Channel); ok && r.last != nil {

@@ -23,6 +23,7 @@ import (
 func (r *receiver) Settle(ctx context.Context, ops []driver.Op) {
 	s := settleCalls.Get().(*settleCall)
 	s.plan(r, ops)
+	s.withholdNacks()
 	if len(s.copies) > 0 {
 		s.deadLetter(ctx)
 	}
@@ -128,15 +129,16 @@ func (s *settleCall) plan(r *receiver, ops []driver.Op) {
 
 // repeatOutcome sets the outcome of an op that repeats an earlier settle.
 // Either the earlier settle's write failed, or it was a nack that the receiver
-// is holding for its delay.
+// is holding for its delay, or has withheld.
 func (s *settleCall) repeatOutcome(i int, x *inFlightDelivery) {
 	what := s.ops[i].Settlement
 	x.ch.mu.Lock()
 	done := x.ch.tags.settled(x.d.DeliveryTag)
 	_, waits := x.ch.timers[x]
+	withheld := x.wasWithheld && !done && x.ch.alive()
 	x.ch.mu.Unlock()
 	switch {
-	case waits:
+	case waits, withheld:
 		what.Outcome.State = broker.Pending
 	case done && x.ch.alive():
 		what.Outcome.State = broker.Sent

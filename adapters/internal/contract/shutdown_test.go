@@ -1,0 +1,129 @@
+package contract_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	at "github.com/onceline/onceline/adapters/internal/adaptertest"
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/testing/logtest"
+)
+
+var shutdownModes = []mode{
+	{name: "memory"},
+	{name: "sqs-standard", emulator: "sqs", unordered: true},
+	{name: "sqs-fifo", emulator: "sqs"},
+	{name: "sqs-long-wait", emulator: "sqs", query: "wait=20s"},
+	{name: "sns", emulator: "sqs", query: "fanout=sns"},
+	{name: "pubsub", emulator: "pubsub", unordered: true},
+	{name: "pubsub-ordered", emulator: "pubsub"},
+	{name: "servicebus", emulator: "servicebus", unordered: true},
+	{name: "servicebus-sessions", emulator: "servicebus"},
+	{name: "nats", emulator: "nats", unordered: true},
+	{name: "nats-ordered", emulator: "nats"},
+	{name: "rabbitmq", emulator: "rabbitmq", unordered: true},
+	{name: "rabbitmq-window", emulator: "rabbitmq", query: "window=16", unordered: true},
+	{name: "rabbitmq-ordered", emulator: "rabbitmq"},
+	{name: "rabbitmq-3-ordered", emulator: "rabbitmq", oldRabbitMQ: true},
+	{name: "rabbitmq-ordered-window", emulator: "rabbitmq", query: "ordered-window=16"},
+	{name: "rabbitmq-classic", emulator: "rabbitmq", query: "queue=classic&ordered-window=1"},
+	{name: "rabbitmq-stream", emulator: "rabbitmq", query: "queue=stream&stream-port=PORT"},
+	{name: "kafka", emulator: "kafka"},
+	{name: "kafka-share", emulator: "kafka", shareGroups: true, unordered: true},
+}
+
+// forEachShutdownMode runs f with the messages a and b of one key. Without Ordered, there is only a.
+func forEachShutdownMode(t *testing.T, f func(r *rig)) {
+	for _, m := range shutdownModes {
+		t.Run(m.name, func(t *testing.T) {
+			logtest.Capture(t)
+			inVirtualTime(t, m, func(r *rig) {
+				r.entity = recommended
+				r.entity.Ordered = !m.unordered
+				r.entity.Parallel = false
+				if m.shareGroups || strings.Contains(m.query, "ordered-window") {
+					r.entity.MaxDeliveries = 0
+				}
+				messages := at.Keyed("k", "a", "b")
+				if m.unordered {
+					messages = messages[:1]
+				}
+				at.Publish(r, r.ensurePublisher(r.entity), messages...)
+				f(r)
+			})
+		})
+	}
+}
+
+// parkUntilShutdown consumes for d with a handler that postpones each message. It returns the
+// delivery number of message a.
+func (r *rig) parkUntilShutdown(from broker.Receiver, d time.Duration) (number int) {
+	ctx, cancel := context.WithTimeout(r.Context(), d)
+	defer cancel()
+	err := broker.Consume(ctx, from, func(_ context.Context, d *broker.Delivery) error {
+		if d.ID != "a" {
+			r.Errorf("%s has overtaken a", d.ID)
+		}
+		number = d.Attempt.Number
+		return broker.Postpone(errHandler, 2*time.Second)
+	}, broker.ConsumeOptions{ErrorHook: func(err error) {
+		if !errors.Is(err, errHandler) {
+			r.Errorf("reported: %v", err)
+		}
+	}})
+	if err != nil || number == 0 {
+		r.Fatalf("Consume returned %v after delivery %d", err, number)
+	}
+	return number
+}
+
+func TestRestartCostsAtMostOneDelivery(t *testing.T) {
+	forEachShutdownMode(t, func(r *rig) {
+		var numbers []int
+		for i := range 4 {
+			conn := r.connect(r.network.DialContext)
+			uptime := 9*time.Second + time.Duration(i)*1300*time.Millisecond // varies the age of the open request
+			numbers = append(numbers, r.parkUntilShutdown(at.Subscribe(r, conn, r.entity), uptime))
+			time.Sleep(100 * time.Millisecond)
+			at.Close(r, conn)
+		}
+		// Some modes don't count deliveries across receivers.
+		if slices.Max(numbers) > len(numbers) {
+			r.Errorf("the delivery numbers are %v", numbers)
+		}
+	})
+}
+
+func TestReceiverGetsNackedMessageAfterShutdown(t *testing.T) {
+	forEachShutdownMode(t, func(r *rig) {
+		receiver := at.Subscribe(r, r.observer, r.entity)
+		r.parkUntilShutdown(receiver, 9*time.Second)
+		r.parkUntilShutdown(receiver, 9*time.Second)
+		if got := at.IDs(at.TryReceive(r, receiver, 1, 9*time.Second)); got != "a" {
+			r.Errorf("received %q", got)
+		}
+	})
+}
+
+func TestSerialRabbitMQQueueIsLoggedOnce(t *testing.T) {
+	logged := logtest.Capture(t)
+	inVirtualTime(t, mode{emulator: "rabbitmq"}, func(r *rig) {
+		e := recommended
+		e.Ordered = true
+		r.startReplica(e, recommendedOptions, failFirst)
+		time.Sleep(time.Second)
+		if text := logged.Take(); strings.Count(text, "\n") != 1 || !strings.Contains(text, "despite Entity.Parallel") {
+			r.Errorf("logged at the start: %s", text)
+		}
+
+		at.Publish(r, at.OpenPublisher(r, r.observer, e.Topic), at.Backlog(2, 2)...)
+		time.Sleep(70 * time.Second)
+		if text := logged.Take(); !strings.Contains(text, "blocks all keys") || strings.Contains(text, "ordered-window") {
+			r.Errorf("logged for a blocked queue: %s", text)
+		}
+	})
+}
