@@ -34,6 +34,8 @@ type receiver struct {
 	wait    atomic.Int64 // deadline of the next pull, as a time.Duration
 	checked atomic.Bool  // checkDeadLettering has finished its one-time check
 
+	cancelledAt atomic.Int64 // when endPull last cancelled a pull, in Unix nanoseconds
+
 	// Only the goroutine that holds the token in receiving may use these fields.
 	failing time.Time // since when pulls have failed; zero if the last one did not
 	pending error     // for the next Receive

@@ -147,7 +147,7 @@ func (r *receiver) ackDeadlineOf(s *broker.Settlement) (int32, error) {
 		if s.Delay > maxLease {
 			return 0, errLongDelay
 		}
-		return ceil(s.Delay), nil
+		return ceil(max(s.Delay, r.minNackDelay())), nil
 	case broker.Extend:
 		if s.Delay == 0 {
 			return ceil(r.lease), nil

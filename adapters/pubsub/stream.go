@@ -2,6 +2,10 @@ package pubsub
 
 import (
 	"context"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
@@ -26,9 +30,21 @@ func (r *receiver) PullLimits() driver.PullLimits {
 func (r *receiver) Pull(ctx context.Context, most int, out *driver.Batch) error {
 	select {
 	case r.receiving <- struct{}{}:
+		defer r.endAbandonedPull()
 		return r.receive(ctx, most, out)
 	default:
 		return r.pullExtra(ctx, most, out)
+	}
+}
+
+// endAbandonedPull ends the pull that a cancelled Pull has left running. That pull would receive and
+// release the messages that are nacked next, which costs each a second delivery.
+func (r *receiver) endAbandonedPull() {
+	r.mu.Lock()
+	p := r.running
+	r.mu.Unlock()
+	if p != nil {
+		r.endPull(p)
 	}
 }
 
@@ -55,8 +71,7 @@ func (r *receiver) pullExtra(ctx context.Context, most int, out *driver.Batch) e
 	select {
 	case <-p.done:
 	case <-ctx.Done():
-		p.finish(false)
-		<-p.done
+		r.endPull(p)
 	}
 	switch {
 	case len(p.msgs) > 0 || p.idle():
@@ -66,4 +81,23 @@ func (r *receiver) pullExtra(ctx context.Context, most int, out *driver.Batch) e
 	}
 	_ = r.pause(ctx, longestBackoff) // the driver would send the next pull at once
 	return nil
+}
+
+// endPull waits for a short pull to end, and cancels a long one.
+func (r *receiver) endPull(p *pull) {
+	p.finish(false)
+	<-p.done
+	if status.Code(p.err) == codes.Canceled {
+		r.cancelledAt.Store(time.Now().UnixNano())
+	}
+}
+
+// minNackDelay returns the delay that keeps a nacked message from a pull that was just cancelled.
+// The nack can reach the service before the cancellation, and the message would then stay leased
+// to that pull.
+func (r *receiver) minNackDelay() time.Duration {
+	if time.Since(time.Unix(0, r.cancelledAt.Load())) < time.Second {
+		return time.Second
+	}
+	return 0
 }

@@ -98,8 +98,9 @@ type Receiver interface {
 	// round trip at most for the rest.
 	//
 	// If ctx ends, Receive adds the messages that have arrived and returns nil. If there are
-	// none, it returns ctx's error. It must release messages that arrive later. If an error
-	// occurs after it has added deliveries, the next call returns that error.
+	// none, it returns ctx's error. It must release messages that arrive later, unless the next
+	// call takes them soon. If an error occurs after it has added deliveries, the next call
+	// returns that error.
 	//
 	// Receive waits within ctx for a connection that recovers by itself, and returns permanent
 	// errors.

@@ -47,6 +47,7 @@ type mode struct {
 	options        []broker.PublisherOption
 	shareGroups    bool // Kafka's groups are share groups
 	oldRabbitMQ    bool // the emulator has release 3.10
+	longPulls      bool // Pub/Sub's pulls last as long as on the real service
 	unordered      bool // the entity keeps no order
 	middleware     bool // the application can inspect requests
 	merges         bool // concurrent calls share requests that middleware sees
@@ -170,9 +171,13 @@ func (r *rig) connect(dial func(context.Context, string, string) (net.Conn, erro
 			}
 			return invoke(ctx, method, request, reply, cc, opts...)
 		}
-		c, err = pubsub.Dial(ctx, localstack.Project, pubsub.Endpoint(address), pubsub.ClientOptions(
+		options := []pubsub.Option{pubsub.Endpoint(address), pubsub.ClientOptions(
 			option.WithGRPCDialOption(grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return connect(ctx) })),
-			option.WithGRPCDialOption(grpc.WithChainUnaryInterceptor(intercept))))
+			option.WithGRPCDialOption(grpc.WithChainUnaryInterceptor(intercept)))}
+		if r.longPulls {
+			options = append(options, pubsub.PullWait(30*time.Second))
+		}
+		c, err = pubsub.Dial(ctx, localstack.Project, options...)
 	case "servicebus":
 		c, err = servicebus.Dial(ctx, url, servicebus.Dialer(connect), servicebus.AdminClient(r.serviceBusAdmin()))
 	case "nats":

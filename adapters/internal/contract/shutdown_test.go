@@ -21,6 +21,7 @@ var shutdownModes = []mode{
 	{name: "sns", emulator: "sqs", query: "fanout=sns"},
 	{name: "pubsub", emulator: "pubsub", unordered: true},
 	{name: "pubsub-ordered", emulator: "pubsub"},
+	{name: "pubsub-long-pulls", emulator: "pubsub", longPulls: true},
 	{name: "servicebus", emulator: "servicebus", unordered: true},
 	{name: "servicebus-sessions", emulator: "servicebus"},
 	{name: "nats", emulator: "nats", unordered: true},
