@@ -24,6 +24,9 @@ func fillNATS(ctx context.Context, c broker.Conn, e broker.Entity) error {
 		return err
 	}
 	cfg := s.CachedInfo().Config
+	if cfg.AllowMsgSchedules {
+		return fmt.Errorf("%w: a stream with schedules can't refuse new messages when it is full", broker.ErrUnsupported)
+	}
 	cfg.MaxMsgs, cfg.Discard = 1, jetstream.DiscardNew
 	_, err = js.UpdateStream(ctx, cfg)
 	return err
