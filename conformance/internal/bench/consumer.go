@@ -103,10 +103,14 @@ func (w *Process) Next(ctx context.Context, want string) (worker.Event, error) {
 	defer cancel()
 	select {
 	case e := <-w.events:
-		if e.Event != want {
-			return e, fmt.Errorf("%s: the worker sent the event %s instead of %s: %s", w.name, e.Event, want, e.Note)
+		if e.Event == want {
+			return e, nil
 		}
-		return e, nil
+		err := fmt.Errorf("%s: the worker sent the event %s instead of %s: %s", w.name, e.Event, want, e.Note)
+		if IsTimeout(e.Outcome().Err) {
+			err = &timeoutError{err}
+		}
+		return e, err
 	case <-w.child.Done():
 		return worker.Event{}, fmt.Errorf("%s: the worker process exited: %v", w.name, w.child.Err())
 	case <-ctx.Done():

@@ -103,7 +103,7 @@ func (s Store) Apply(ctx context.Context, d *broker.Delivery, enough func() bool
 		case !errors.Is(err, target.ErrAgain), enough != nil && enough():
 			return err
 		case late && errors.Is(err, context.DeadlineExceeded):
-			return fmt.Errorf("the store still timed out after %s of retries: %v", worker.RetryFor, err)
+			return Timeoutf("the store still timed out after %s of retries: %v", worker.RetryFor, err)
 		case late, !sleep.For(ctx, 20*time.Millisecond):
 			return err
 		}

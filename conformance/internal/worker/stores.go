@@ -112,7 +112,7 @@ func (g *guards) runToStep(ctx context.Context, d *broker.Delivery, at target.St
 		case err := <-ended:
 			return fmt.Errorf("%s on %s: Apply returned before it reached the step %q: %w", g.specs[i].Kind, g.specs[i].Name, at, errOrAckable(err))
 		case <-time.After(20 * time.Second):
-			return fmt.Errorf("%s on %s: Apply did not reach the step %q within 20 s", g.specs[i].Kind, g.specs[i].Name, at)
+			return fmt.Errorf("%s on %s: Apply did not reach the step %q within 20 s: %w", g.specs[i].Kind, g.specs[i].Name, at, context.DeadlineExceeded)
 		}
 	}
 	return nil

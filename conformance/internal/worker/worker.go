@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -31,9 +32,9 @@ var Ready atomic.Bool
 // Outcome returns the outcome that the event carries.
 func (e Event) Outcome() broker.Outcome {
 	o := broker.Outcome{State: e.State}
-	switch kind := errorKinds[e.Kind]; {
-	case kind != nil:
-		o.Err = fmt.Errorf("%w: %s", kind, e.Note)
+	switch i := slices.IndexFunc(errorKinds, func(kind error) bool { return kind.Error() == e.Kind }); {
+	case i >= 0:
+		o.Err = fmt.Errorf("%w: %s", errorKinds[i], e.Note)
 	case e.Note != "":
 		o.Err = errors.New(e.Note)
 	}
@@ -44,7 +45,7 @@ func (e Event) Outcome() broker.Outcome {
 func RunIfWorker(stores ...target.Store) {
 	knownStores = stores
 	process.RunIfChild(Env, run, func(err error) {
-		_ = json.NewEncoder(os.Stdout).Encode(Event{Event: "error", Note: err.Error()})
+		_ = json.NewEncoder(os.Stdout).Encode(Event{Event: "error", Note: err.Error(), Kind: kindOf(err)})
 	})
 	Ready.Store(process.CanFreeze)
 }
@@ -69,7 +70,7 @@ type Event struct {
 	State   broker.State `json:"state,omitempty"`
 	Note    string       `json:"note,omitempty"`
 	Said    []string     `json:"said,omitempty"` // each store's result
-	// Kind identifies the outcome's error, as a key of errorKinds.
+	// Kind identifies the error in Note, by the text of an entry of errorKinds.
 	Kind string    `json:"kind,omitempty"`
 	Held []TxnHeld `json:"held,omitempty"`
 }
@@ -179,14 +180,14 @@ func (s Spec) connect(ctx context.Context) (broker.Conn, error) {
 	}
 }
 
-// errorKinds lists, by name, the errors that still match with errors.Is after a worker has sent
-// them to the probe.
-var errorKinds = map[string]error{"unsupported": broker.ErrUnsupported, "conflict": broker.ErrConflict, "fenced": broker.ErrFenced}
+// errorKinds lists the errors that still match with errors.Is after a worker has sent them to the
+// probe. If an error wraps several, it keeps only the first in this list.
+var errorKinds = []error{broker.ErrUnsupported, broker.ErrConflict, broker.ErrFenced, broker.ErrLeaseLost, context.DeadlineExceeded}
 
 func kindOf(err error) string {
-	for name, kind := range errorKinds {
+	for _, kind := range errorKinds {
 		if errors.Is(err, kind) {
-			return name
+			return kind.Error()
 		}
 	}
 	return ""
