@@ -29,6 +29,8 @@ type quirks struct {
 	publish  func(context.Context, driver.Publisher, []broker.Message, []broker.Receipt) // also hides the size limit
 	receive  func(context.Context, broker.Receiver, int) ([]broker.Delivery, error)
 	settle   func(context.Context, broker.Receiver, []broker.Settlement) error
+
+	deviations []conformance.Deviation
 }
 
 // test tests a claim in virtual time, on a broker whose clock the suite can't advance.
@@ -56,7 +58,7 @@ func (q quirks) test(t *testing.T, claim boundary.Claim, options ...memory.Optio
 		if q.noInject {
 			i.Inject = nil
 		}
-		target := conformance.Target{Name: "unusual", Key: q.key, Lease: cmp.Or(q.lease, time.Second), WishLease: true,
+		target := conformance.Target{Name: "unusual", Key: q.key, Lease: cmp.Or(q.lease, time.Second), WishLease: true, Deviations: q.deviations,
 			Start: func(context.Context) (*conformance.Instance, error) { return i, nil }}
 
 		r, err := conformance.Run(t.Context(), target, conformance.Options{Claims: []string{string(claim)}, Timeout: time.Hour})
@@ -392,4 +394,12 @@ func TestShortReceivesAreNamedAsTheCauseOnASlowLink(t *testing.T) {
 	if f := q.test(t, boundary.DeliverSlow); f.Observed != "stuck" || !strings.Contains(f.Reason, "shorter than the round trip") {
 		t.Errorf("%s: %s", f.Observed, f.Reason)
 	}
+}
+
+func TestDeviationWithoutAnAnswerSkipsOnlyItsProbe(t *testing.T) {
+	q := quirks{deviations: []conformance.Deviation{{Claim: boundary.DeliverBody, Reason: "the emulator crashes"}}}
+	if f := q.test(t, boundary.DeliverBody); f.Verdict != report.NotVerifiable || f.Reason != "the emulator crashes" {
+		t.Errorf("%s: %s", f.Verdict, f.Reason)
+	}
+	q.want(t, boundary.SettleDouble, boundary.Refused)
 }

@@ -138,6 +138,11 @@ var releasedBehind = conformance.Deviation{Claim: boundary.DeliverOrderClose, An
 var shortDefaultLease = conformance.Deviation{Claim: boundary.DeliverLeaseDefault, Answer: boundary.TenSeconds,
 	Reason: "Emulator 0.8.20 gives every new subscription an ack deadline of 10 s. Google documents 60 s with exactly-once delivery (PS-F-09). This was not measured on the service."}
 
+// stallsAtLimit is the deviation that Google's emulator can't dead-letter from an ordered
+// subscription. The other claims about dead letters use a limit below five, which the adapter enforces.
+var stallsAtLimit = conformance.Deviation{Claim: boundary.DeliverDeadLetterDefault,
+	Reason: "Emulator 0.8.20 fails the pulls of an ordered subscription once a message has reached its delivery limit (PS-F-705)."}
+
 // lateAck is the deviation that Google's emulator ignores an ack once the
 // message has been redelivered. It applies without exactly-once delivery.
 var lateAck = conformance.Deviation{Claim: boundary.VendorSettleStale, Answer: boundary.Refused,
@@ -163,7 +168,7 @@ func pubsubEmulator(one *sharedServer[*servers.Server], t conformance.Target, qu
 }
 
 func pubsubEmulatorOrdered(one *sharedServer[*servers.Server]) conformance.Target {
-	t := pubsubEmulator(one, pubsubOrderedTarget(), "?exactly-once=true", shortDefaultLease)
+	t := pubsubEmulator(one, pubsubOrderedTarget(), "?exactly-once=true", shortDefaultLease, stallsAtLimit)
 	start := t.Start
 	t.Start = func(ctx context.Context) (*conformance.Instance, error) {
 		i, err := start(ctx)

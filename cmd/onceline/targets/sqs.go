@@ -114,8 +114,9 @@ func sqsServer(by *sharedServer[*servers.Server], t conformance.Target, suffix, 
 	// Keep the soak small. LocalStack needs half a minute of CPU time for 10,000 messages.
 	// moto and ElasticMQ's FIFO queues need a minute for 1,000.
 	t.Soak, t.Long = 1000, by.name != "elasticmq"
+	t.ProbeWithin = 2 * time.Minute
 	if by.name != "localstack" {
-		t.Soak, t.ProbeWithin = 200, 2*time.Minute
+		t.Soak = 200
 	}
 	return by.attachTarget(t, func(_ context.Context, e *servers.Server) (*conformance.Instance, error) {
 		i := loopbackInstance(e, query)
@@ -138,8 +139,8 @@ var sqsDeviations = map[string][]conformance.Deviation{
 			Reason: "ElasticMQ 1.7.1 accepts only the latest receipt handle. AWS documents that on a standard queue a delete with an older handle succeeds and may delete the message. The weaker answer is declared; it was not measured on AWS."},
 	},
 	"elasticmq-fifo": {elasticMQSecondDelete, elasticMQCancelledDelete},
-	"moto-standard":  inMemory("moto 5.2.5", boundary.Twice),
-	"moto-fifo": append(inMemory("moto 5.2.5", boundary.Once),
+	"moto-standard":  append(inMemory("moto 5.2.5", boundary.Twice), motoTooSlow),
+	"moto-fifo": append(inMemory("moto 5.2.5", boundary.Once), motoTooSlow,
 		conformance.Deviation{Claim: boundary.PublishDedupAfterConsume, Answer: boundary.Twice,
 			Reason: "moto 5.2.5 compares an ID only with messages that are still in the queue. AWS documents that IDs are remembered for five minutes even after deletion, and LocalStack's tests recorded that on AWS."},
 		conformance.Deviation{Claim: boundary.PipelineCrossBroker, Answer: boundary.Twice,
@@ -149,14 +150,22 @@ var sqsDeviations = map[string][]conformance.Deviation{
 		conformance.Deviation{Claim: boundary.VendorSettleStale, Answer: boundary.TakesEffect,
 			Reason: "moto 5.2.5 accepts any receipt handle that the message ever had. AWS documents that a FIFO queue refuses a handle after its visibility timeout, and LocalStack's tests recorded that on AWS for a waiting message."},
 	),
-	"localstack-standard": inMemory("LocalStack 4.13.1", boundary.Twice),
-	"localstack-fifo": append(inMemory("LocalStack 4.13.1", boundary.Once),
+	"localstack-standard": append(inMemory("LocalStack 4.13.1", boundary.Twice), localStackUnlocksEarly),
+	"localstack-fifo": append(inMemory("LocalStack 4.13.1", boundary.Once), localStackUnlocksEarly,
 		conformance.Deviation{Claim: boundary.VendorSettleForeign, Answer: boundary.TakenTold,
 			Reason: "LocalStack 4.13.1 accepts an expired handle once the message is redelivered, which takes it from the new holder. AWS documents that a FIFO queue refuses any handle after its visibility timeout. This exact case was not recorded on AWS."},
 		conformance.Deviation{Claim: boundary.VendorSettleStale, Answer: boundary.TakesEffect,
 			Reason: "LocalStack 4.13.1 refuses an expired handle while the message waits, but accepts it once the message is redelivered. AWS documents that a FIFO queue refuses any handle after its visibility timeout. This exact case was not recorded on AWS."},
 	),
 }
+
+var motoTooSlow = conformance.Deviation{Claim: boundary.DeliverContract,
+	Reason: "moto 5.2.5 is too slow to finish the random workload, and its queues are not safe for concurrent clients (SQS-F-745)."}
+
+// localStackUnlocksEarly shows only in the random workload, because it needs competing receivers. That
+// workload also has a FIFO queue on the standard target.
+var localStackUnlocksEarly = conformance.Deviation{Claim: boundary.DeliverOrderClose, Answer: boundary.Overtaken,
+	Reason: "LocalStack 4.13.1 unlocks a FIFO message group at its first released message, so a concurrent receive can skip the others (SQS-F-742). AWS documents that a message in flight blocks the later ones of its group. This was not measured on AWS."}
 
 var elasticMQSecondDelete = conformance.Deviation{Claim: boundary.SettleLostResponse, Answer: boundary.StaysUnknown,
 	Reason: "ElasticMQ 1.7.1 forgets a handle when its message is deleted, so a repeated delete gets ReceiptHandleIsInvalid and the first one's outcome stays unknown. On AWS a repeated delete succeeds, as LocalStack's tests recorded for a standard queue."}

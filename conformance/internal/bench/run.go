@@ -83,6 +83,13 @@ func (b *Bench) RunProbe(ctx context.Context, needs Need, claims []boundary.Clai
 	if err := context.Cause(ctx); err != nil {
 		return fmt.Errorf("not run: %w", err)
 	}
+	for _, d := range b.Target.Deviations {
+		if d.Answer == "" && slices.Contains(claims, d.Claim) {
+			b.Skip(d.Reason, claims...)
+			return nil
+		}
+	}
+
 	overdue := Timeoutf("the probe took longer than %s", timeout)
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, overdue)
 	defer cancel()

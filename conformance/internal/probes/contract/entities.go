@@ -39,7 +39,9 @@ func (w *workload) createTopic(ctx context.Context, c broker.Conn, suffix string
 	var err error
 	for _, e := range w.candidates(suffix) {
 		e.Ordered = ordered
-		if ordered {
+		// The low limit tests that a key continues in order after a dead letter. Google's emulator,
+		// which doesn't keep that order, would stall at the limit (PS-F-705).
+		if ordered && w.model.promisesOrder() {
 			e.MaxDeliveries = min(e.MaxDeliveries, fewDeliveries)
 		}
 		entities[working] = e

@@ -42,6 +42,8 @@ type scenario struct {
 	suffix string // makes its topics' and groups' names unique
 	conn   broker.Conn
 	err    error
+	// background has the first error that the connection or one of its receivers has reported outside a call.
+	background chan error
 
 	publishers map[string]broker.Publisher // by topic
 	events     []event
@@ -62,9 +64,13 @@ func (w *workload) startScenarios(ctx context.Context) (wait func()) {
 }
 
 func (w *workload) runScenario(ctx context.Context, name, suffix string, run func(*scenario)) {
-	s := &scenario{w: w, ctx: ctx, suffix: suffix, publishers: map[string]broker.Publisher{}}
+	s := &scenario{w: w, ctx: ctx, suffix: suffix, background: make(chan error, 1), publishers: map[string]broker.Publisher{}}
 	s.conn, s.err = w.Conn(ctx)
 	if s.err == nil {
+		var monitor broker.HealthMonitor
+		if s.conn.As(&monitor) {
+			defer monitor.Notify(s.background)()
+		}
 		run(s)
 		w.clients.Go(func() {
 			ctx, cancel := w.closeContext(ctx)
@@ -259,13 +265,31 @@ func (s *scenario) passSentinel(e broker.Entity, r broker.Receiver) (others []br
 }
 
 // collect acks r's deliveries until complete returns true for them. It returns false if they are
-// still incomplete after many later messages have passed.
+// still incomplete after many later messages have passed, and r then gets nothing more.
 func (s *scenario) collect(e broker.Entity, r broker.Receiver, complete func([]broker.Delivery) bool) bool {
 	var got []broker.Delivery
-	return s.eventually(func() bool {
+	var slowest time.Duration
+	done := s.eventually(func() bool {
+		began := time.Now()
 		got = append(got, s.passSentinel(e, r)...)
+		slowest = max(slowest, time.Since(began))
 		return complete(got)
 	})
+
+	// Different keys have no order, so the broker may have preferred every sentinel (SQS-F-743).
+	for !done {
+		ds := s.receiveWithin(r, 1, 2*max(s.w.Patience(), slowest))
+		if len(ds) == 0 {
+			if s.err == nil && len(s.background) > 0 { // a poll or a release that timed out leaves its messages leased
+				s.err = <-s.background
+			}
+			return false
+		}
+		s.mustSettle(broker.Settlement{Delivery: &ds[0]})
+		got = append(got, ds...)
+		done = complete(got)
+	}
+	return true
 }
 
 // eventually reports whether check succeeds within 20 attempts, whose pauses add up to about
