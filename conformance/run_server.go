@@ -152,7 +152,7 @@ func startTargetRun(ctx context.Context, t *Target, probes []Probe, o Options) *
 
 func deviationsOf(t *Target) (out []report.Deviation) {
 	for _, d := range t.Deviations {
-		if d.Answer != "" { // otherwise the claim's finding has the reason
+		if report.Verdict(d.Answer) != report.NotVerifiable { // otherwise the claim's finding has the reason
 			out = append(out, report.Deviation{Claim: string(d.Claim), Answer: string(d.Answer), Reason: d.Reason})
 		}
 	}

@@ -396,8 +396,11 @@ func TestShortReceivesAreNamedAsTheCauseOnASlowLink(t *testing.T) {
 	}
 }
 
-func TestDeviationWithoutAnAnswerSkipsOnlyItsProbe(t *testing.T) {
-	q := quirks{deviations: []conformance.Deviation{{Claim: boundary.DeliverBody, Reason: "the emulator crashes"}}}
+func TestNotVerifiableDeviationSkipsOnlyItsProbe(t *testing.T) {
+	q := quirks{deviations: []conformance.Deviation{
+		{Claim: boundary.DeliverBody, Answer: "not-verifiable", Reason: "the emulator crashes"},
+		{Claim: boundary.SettleDouble},
+	}}
 	if f := q.test(t, boundary.DeliverBody); f.Verdict != report.NotVerifiable || f.Reason != "the emulator crashes" {
 		t.Errorf("%s: %s", f.Verdict, f.Reason)
 	}

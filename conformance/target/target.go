@@ -113,8 +113,8 @@ var ErrAbsent = errors.New("conformance: not here")
 // Deviation is a known difference of an emulator from the real broker.
 type Deviation struct {
 	Claim boundary.Claim
-	// Answer is the emulator's answer. Leave it empty if a fault of the emulator prevents any answer.
-	// The claim's probe then doesn't run, and its claims are not verifiable, with Reason.
+	// Answer is the emulator's answer. If a fault of the emulator prevents any answer, set it to
+	// "not-verifiable". The claim's probe then doesn't run, and its findings have Reason.
 	Answer boundary.Answer
 	Reason string
 }

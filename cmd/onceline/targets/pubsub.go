@@ -140,7 +140,7 @@ var shortDefaultLease = conformance.Deviation{Claim: boundary.DeliverLeaseDefaul
 
 // stallsAtLimit is the deviation that Google's emulator can't dead-letter from an ordered
 // subscription. The other claims about dead letters use a limit below five, which the adapter enforces.
-var stallsAtLimit = conformance.Deviation{Claim: boundary.DeliverDeadLetterDefault,
+var stallsAtLimit = conformance.Deviation{Claim: boundary.DeliverDeadLetterDefault, Answer: boundary.Answer(report.NotVerifiable),
 	Reason: "Emulator 0.8.20 fails the pulls of an ordered subscription once a message has reached its delivery limit (PS-F-705)."}
 
 // lateAck is the deviation that Google's emulator ignores an ack once the

@@ -159,7 +159,7 @@ var sqsDeviations = map[string][]conformance.Deviation{
 	),
 }
 
-var motoTooSlow = conformance.Deviation{Claim: boundary.DeliverContract,
+var motoTooSlow = conformance.Deviation{Claim: boundary.DeliverContract, Answer: boundary.Answer(report.NotVerifiable),
 	Reason: "moto 5.2.5 is too slow to finish the random workload, and its queues are not safe for concurrent clients (SQS-F-745)."}
 
 // localStackUnlocksEarly shows only in the random workload, because it needs competing receivers. That

@@ -84,7 +84,7 @@ func (b *Bench) RunProbe(ctx context.Context, needs Need, claims []boundary.Clai
 		return fmt.Errorf("not run: %w", err)
 	}
 	for _, d := range b.Target.Deviations {
-		if d.Answer == "" && slices.Contains(claims, d.Claim) {
+		if report.Verdict(d.Answer) == report.NotVerifiable && slices.Contains(claims, d.Claim) {
 			b.Skip(d.Reason, claims...)
 			return nil
 		}
