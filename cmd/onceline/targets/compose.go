@@ -70,6 +70,8 @@ func composeTarget(e compose.Endpoint) conformance.Target {
 	case "pubsub": // Google's emulator, not the service
 		if t.Like == "pubsub" {
 			t.Deviations = []conformance.Deviation{lateAck}
+		} else {
+			t.Deviations = []conformance.Deviation{shortDefaultLease}
 		}
 		t.Deviations = append(t.Deviations, releasedBehind)
 	case "servicebus":

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 
@@ -168,6 +169,9 @@ func TestComposeTargetsAreUniqueAndLikeEmbeddedOnes(t *testing.T) {
 		vendor := map[string]bool{"rabbitmq": true, "nats": true, "kafka": true}[target.Broker]
 		if target.Real != vendor {
 			t.Errorf("%s: real %v", target.Name, target.Real)
+		}
+		if target.Like == "pubsub-exactly-once" && !slices.Contains(target.Deviations, shortDefaultLease) {
+			t.Errorf("%s lacks the default lease of Google's emulator", target.Name)
 		}
 		if target.Lease+target.Session == 0 {
 			t.Errorf("%s: neither lease nor session", target.Name)
