@@ -36,10 +36,18 @@ func (s *scenario) changeStoredSettings() {
 		if err := s.try(func(ctx context.Context) error { return s.conn.Ensure(ctx, first) }); errors.Is(err, broker.ErrConflict) {
 			s.fail(ruleSettings, "an entity has lost its %s after an Ensure without that setting: %v", name, err)
 		}
-		if s.accepts(second) {
+		if s.accepts(second) && !(s.takesStatedLease(first) && s.takesStatedLease(second)) {
 			s.fail(ruleSettings, "Ensure accepts two values of %s for one entity, instead of returning ErrUnsupported or ErrConflict", name)
 		}
 	}
+}
+
+// takesStatedLease reports whether a receiver has the lease that e states. An adapter must rely on that
+// statement if its broker has no stored lease, or doesn't reveal it (RMQ-F-822).
+func (s *scenario) takesStatedLease(e broker.Entity) bool {
+	r := s.subscribe(e)
+	defer s.close(r)
+	return s.err == nil && e.Lease > 0 && limitsOf(r).Lease == e.Lease
 }
 
 // changeStatedSettings changes the settings that a receiver may apply without the broker storing them.
