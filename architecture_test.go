@@ -58,7 +58,7 @@ var rules = []struct{ packages, imports string }{
 
 	{"adapters/internal/...", "broker/... adapters/internal/... internal/entities internal/grace internal/redrive internal/sleep"},
 	{"adapters/rabbitmq/internal/rabbittest", "broker adapters/internal/... adapters/rabbitmq/internal/config localstack/... internal/bubbletest external"},
-	{"adapters/...", "broker/... adapters/internal/... adapters/kafka/internal/... adapters/rabbitmq/internal/... localstack/servicebus/sqlfilter internal/entities internal/filters/... internal/faultcount internal/origin internal/grace internal/redrive internal/sleep internal/throttle internal/transfer internal/urltext internal/wiretap external"},
+	{"adapters/...", "broker/... adapters/internal/... adapters/kafka/internal/... adapters/rabbitmq/internal/... localstack/servicebus/sqlfilter internal/entities internal/filters/... internal/faultcount internal/origin internal/grace internal/receiveloop internal/redrive internal/sleep internal/throttle internal/transfer internal/urltext internal/wiretap external"},
 
 	{"conformance/history", "internal/input"},
 	{"conformance/report", "broker/boundary conformance/history"},
