@@ -76,7 +76,7 @@ func (q *attachQueue) stalledSince(entered time.Time) time.Time {
 	return entered
 }
 
-// leaveAfter frees a slot when its attach has a result or ctx ends. An accept can wait long for a
+// leaveAfter frees a slot when its attach has ended. An accept can wait long for a
 // session, so it frees its slot at a signal from requested. For other links, requested is nil.
 func (q *attachQueue) leaveAfter(ctx context.Context, result <-chan error, requested <-chan struct{}) {
 	defer func() { <-q.slots }()
@@ -87,6 +87,10 @@ func (q *attachQueue) leaveAfter(ctx context.Context, result <-chan error, reque
 			return
 		}
 	case <-ctx.Done():
+		select { // the handshake may continue (see shieldHandshake), or never return (SB-F-66)
+		case <-result:
+		case <-time.After(handshakeGrace):
+		}
 		return
 	}
 

@@ -3,6 +3,7 @@ package servicebus
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -92,4 +93,32 @@ func TestIdleAcceptsDelayNoAttach(t *testing.T) {
 			t.Errorf("the publisher opened after %s", took)
 		}
 	})
+}
+
+// An unwanted attach continues its handshake. If such handshakes piled up, they would outlast
+// handshakeGrace, and their cancellation would break the connection.
+func TestUnwantedAttachKeepsItsSlotDuringItsHandshake(t *testing.T) {
+	for handshake, want := range map[time.Duration]time.Duration{time.Second: time.Second, time.Hour: handshakeGrace} {
+		virtualRun(t, handshake.String(), func(t *testing.T) {
+			q := newAttachQueue()
+			var attaches sync.WaitGroup
+			defer attaches.Wait()
+			for range maxHandshakes {
+				ctx, drop := context.WithCancelCause(t.Context())
+				attaches.Go(func() {
+					_, _ = q.run(ctx, &link{drop: drop}, attachTimeout, nil, func(context.Context) (closer, error) {
+						drop(broker.ErrClosed)
+						time.Sleep(handshake)
+						return nil, nil
+					})
+				})
+			}
+			synctest.Wait()
+
+			began := time.Now()
+			if _, err := q.enter(t.Context(), attachTimeout); err != nil || time.Since(began) != want {
+				t.Errorf("the next attach began after %s, want %s: %v", time.Since(began), want, err)
+			}
+		})
+	}
 }
