@@ -93,6 +93,11 @@ func TestRefusedPasswordOfTheURLIsPermanent(t *testing.T) {
 				revoke("right", kerr.SaslAuthenticationFailed)
 				_, err := r.Receive(at.Context(t, time.Minute), 1)
 				at.WantErr(t, err, broker.ErrUnauthorized)
+
+				// If the receiver has joined its group in the background, it now can't leave.
+				if err := r.Close(at.Context(t, at.Timeout)); err != nil {
+					at.WantErr(t, err, broker.ErrUnauthorized)
+				}
 			})
 		})
 	}
