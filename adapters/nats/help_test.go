@@ -42,7 +42,11 @@ func TestMain(m *testing.M) {
 	shared.Shutdown()
 	shared.WaitForShutdown()
 	if code == 0 {
-		if err := goleak.Find(); err != nil {
+		// The server registers a stream last, so it leaks the store of one that it creates during its shutdown.
+		const pkg = "github.com/nats-io/nats-server/v2/server"
+		store := goleak.IgnoreAnyFunction(pkg + ".(*fileStore).flushStreamStateLoop")
+		storeClock := goleak.IgnoreAnyFunction(pkg + "/ats.Register.func1")
+		if err := goleak.Find(store, storeClock); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			code = 1
 		}
