@@ -125,7 +125,9 @@ func TestParallelPartitionsKeepTheBoundary(t *testing.T) {
 		conformance.Test(t, withParallelPartitions(KafkaGroup(), false), onlyClaims())
 	})
 	t.Run("kafka-group-local", func(t *testing.T) {
-		conformance.Test(t, withParallelPartitions(localKafka(nil)[0], false), onlyClaims("publish.ack.durable", "publish.order.key",
+		target := localKafka(nil)[0]
+		target.StartWithin = startServer // as Local sets it
+		conformance.Test(t, withParallelPartitions(target, false), onlyClaims("publish.ack.durable", "publish.order.key",
 			"deliver.contract", "deliver.exactly-once", "deliver.order.*", "deliver.deadletter", "fence.*", "txn.atomic"))
 	})
 }

@@ -20,6 +20,7 @@ func TestRealRabbitMQWithParallel(t *testing.T) {
 	var targets []conformance.Target
 	for _, target := range localRabbitMQ(nil) {
 		if strings.HasSuffix(target.Name, "-v4-local") {
+			target.StartWithin = startServer // as Local sets it
 			targets = append(targets, rabbitMQWithParallel(target))
 		}
 	}
