@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -60,12 +58,17 @@ func configure(ctx context.Context, c *client.Cluster, group string, e broker.En
 		want[cfgCount] = strconv.Itoa(MaxDeliveries)
 	}
 	var denied []string
-	for _, key := range slices.Sorted(maps.Keys(want)) {
-		if current[key] == want[key] {
+	// A broker reports a change before it applies it, but applies it before it reports a later one
+	// (KAF-F-783). So the wait for cfgIsolation shows that cfgReset is in effect.
+	for _, key := range []string{cfgReset, cfgCount, cfgIsolation, cfgLock} {
+		if want[key] == "" || current[key] == want[key] {
 			continue
 		}
 		switch err := alterGroup(ctx, c, group, key, want[key]); {
 		case err == nil:
+			if err := awaitSetting(ctx, c, group, key, want[key]); err != nil {
+				return err
+			}
 		case errors.Is(err, broker.ErrUnavailable):
 			return err
 		case key == cfgCount: // before 4.3 only the broker has a limit (KAF-F-40)
@@ -118,7 +121,7 @@ func alterGroup(ctx context.Context, c *client.Cluster, group, key, value string
 
 // groupConfig returns a group's configuration; it is empty if it can't be read.
 func groupConfig(ctx context.Context, c *client.Cluster, group string) map[string]string {
-	config, err := describeGroup(ctx, c, group)
+	config, err := describeGroup(ctx, c.Client, group)
 	if client.Denied(c.Renewable(err)) {
 		c.WarnOnce("group config "+group, client.Wrap(err,
 			"kafka: can't read the configuration of share group %s; assuming that it starts at the earliest record, reads committed records and allows 5 deliveries", group))
@@ -127,12 +130,12 @@ func groupConfig(ctx context.Context, c *client.Cluster, group string) map[strin
 }
 
 // describeGroup requests a group's configuration.
-func describeGroup(ctx context.Context, c *client.Cluster, group string) (map[string]string, error) {
+func describeGroup(ctx context.Context, from kmsg.Requestor, group string) (map[string]string, error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	res := kmsg.NewDescribeConfigsRequestResource()
 	res.ResourceType, res.ResourceName = kmsg.ConfigResourceTypeGroupConfig, group
 	req.Resources = append(req.Resources, res)
-	resp, err := req.RequestWith(ctx, c.Client)
+	resp, err := req.RequestWith(ctx, from)
 	if err != nil {
 		return nil, err
 	}

@@ -36,7 +36,7 @@ func (r *Receiver) refreshLimit(as []*acquired) {
 	ctx, cancel := context.WithTimeout(r.life, min(limitLookupTimeout, time.Until(as[i].lease)/4))
 	defer cancel()
 
-	config, err := describeGroup(ctx, r.cluster, r.sub.Group)
+	config, err := describeGroup(ctx, r.cluster.Client, r.sub.Group)
 	if err != nil {
 		return
 	}

@@ -65,9 +65,9 @@ func (r *Receiver) heartbeat() (time.Duration, error) {
 	req.MemberEpoch = r.epoch
 	joined := r.joined
 	r.mu.Unlock()
-	if req.MemberEpoch == 0 {
-		req.SubscribedTopicNames = []string{r.sub.Topic.Name}
-	}
+	// Without the topic, the coordinator sends each assignment only once, and that response can be
+	// lost (KAF-F-782).
+	req.SubscribedTopicNames = []string{r.sub.Topic.Name}
 	ctx, cancel := context.WithTimeout(r.life, 10*time.Second)
 	defer cancel()
 	resp, err := r.sendToCoordinator(ctx, req)

@@ -1,0 +1,109 @@
+package kafka
+
+import (
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	at "github.com/onceline/onceline/adapters/internal/adaptertest"
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/bubbletest"
+	"github.com/onceline/onceline/internal/sleep"
+)
+
+// delayConfigChanges confirms each change at once, but applies it only after lag (KAF-F-783).
+func delayConfigChanges(t *testing.T, c *kfake.Cluster, cl *kgo.Client, lag time.Duration) {
+	// Unlike Kafka, kfake doesn't report these defaults unless they are set.
+	shareGroup(t, cl, "g", map[string]string{"share.auto.offset.reset": "latest", "share.isolation.level": "read_uncommitted"})
+
+	const isDueTag = 99
+	c.ControlKey(int16(kmsg.IncrementalAlterConfigs), func(kreq kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		req := *kreq.(*kmsg.IncrementalAlterConfigsRequest)
+		if req.UnknownTags.Len() > 0 {
+			return nil, nil, false
+		}
+		go func() {
+			req.UnknownTags.Set(isDueTag, nil)
+			if sleep.For(t.Context(), lag) {
+				_, _ = cl.SeedBrokers()[0].Request(t.Context(), &req)
+			}
+		}()
+		return kreq.ResponseKind(), nil, true
+	})
+}
+
+func TestNewShareGroupSkipsNothingOnALaggingBroker(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		const lag = 8 * time.Second
+		c, network := virtualCluster(t, slowBroker)
+		delayConfigChanges(t, c, clientOf(dial(t, c, network)), lag)
+		conn := dial(t, c, shares, network)
+		began := time.Now()
+		if err := conn.Ensure(t.Context(), broker.Entity{Topic: "t", Subscription: "t/g"}); err != nil {
+			t.Fatal(err)
+		}
+		if took := time.Since(began); took < 2*lag {
+			t.Errorf("Ensure took %v; want it to wait for two changes in turn", took)
+		}
+		at.Publish(t, at.OpenPublisher(t, conn, "t"), messages(1, 0)...)
+		wantIDs(t, at.OpenReceiver(t, conn, "t/g"), "m-0")
+	})
+}
+
+func TestEnsureWarnsIfABrokerKeepsAShareGroupsOldSettings(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		c, network := virtualCluster(t, slowBroker)
+		delayConfigChanges(t, c, clientOf(dial(t, c, network)), time.Hour)
+		conn := dial(t, c, shares, network)
+		var warned atomic.Bool
+		stop := broker.WatchErrors(conn, func(err error) {
+			if strings.Contains(err.Error(), "has not applied share.auto.offset.reset=earliest") {
+				warned.Store(true)
+			}
+		})
+		defer stop()
+		if err := conn.Ensure(at.Context(t, time.Second), broker.Entity{Topic: "t", Subscription: "t/g"}); !errors.Is(err, broker.ErrUnavailable) {
+			t.Errorf("with a short deadline: got %v, want ErrUnavailable", err)
+		}
+		if err := conn.Ensure(t.Context(), broker.Entity{Topic: "t", Subscription: "t/g"}); err != nil || !warned.Load() {
+			t.Errorf("got error %v, warned: %v; want only a warning", err, warned.Load())
+		}
+	})
+}
+
+func TestShareMemberRecoversALostAssignment(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		c, network := virtualCluster(t, slowBroker, kfake.SeedTopics(2, "two"))
+		conn := dial(t, c, shares, network)
+		if err := conn.Ensure(t.Context(), broker.Entity{Topic: "two", Subscription: "two/g"}); err != nil {
+			t.Fatal(err)
+		}
+		staying, leaving := at.OpenReceiver(t, conn, "two/g"), at.OpenReceiver(t, conn, "two/g")
+		time.Sleep(5500 * time.Millisecond) // each has one partition, and is between two heartbeats
+		closeNow(t, leaving)
+
+		// Another client sends the next heartbeat, so its response doesn't reach the member.
+		next := make(chan kmsg.Request, 1)
+		c.ControlKey(int16(kmsg.ShareGroupHeartbeat), func(req kmsg.Request) (kmsg.Response, error, bool) {
+			next <- req
+			return nil, errors.New("the connection is cut"), true
+		})
+		resp, err := clientOf(conn).SeedBrokers()[0].Request(t.Context(), <-next)
+		if err != nil || resp.(*kmsg.ShareGroupHeartbeatResponse).Assignment == nil {
+			t.Fatalf("got %+v, %v; want a new assignment", resp, err)
+		}
+
+		keys := strings.Split("abcdefgh", "")
+		at.Publish(t, at.OpenPublisher(t, conn, "two"), messages(len(keys), 0, keys...)...)
+		if got := tryReceive(t, staying, len(keys), 10*time.Second); len(got) != len(keys) {
+			t.Errorf("got %v, want %d messages", ids(got), len(keys))
+		}
+	})
+}
