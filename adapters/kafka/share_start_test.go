@@ -2,9 +2,11 @@ package kafka
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kfake"
@@ -39,6 +41,15 @@ func delayConfigChanges(t *testing.T, c *kfake.Cluster, cl *kgo.Client, lag time
 	})
 }
 
+// watchFor returns a function that reports whether conn has warned with text.
+func watchFor(t *testing.T, conn broker.Conn, text string) func() bool {
+	warnings := at.WatchErrors(t, conn)
+	return func() bool {
+		synctest.Wait() // warnings arrive on another goroutine
+		return strings.Contains(fmt.Sprint(warnings.Of(broker.ErrUnavailable)), text)
+	}
+}
+
 func TestNewShareGroupSkipsNothingOnALaggingBroker(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		const lag = 8 * time.Second
@@ -62,20 +73,89 @@ func TestEnsureWarnsIfABrokerKeepsAShareGroupsOldSettings(t *testing.T) {
 		c, network := virtualCluster(t, slowBroker)
 		delayConfigChanges(t, c, clientOf(dial(t, c, network)), time.Hour)
 		conn := dial(t, c, shares, network)
-		var warned atomic.Bool
-		stop := broker.WatchErrors(conn, func(err error) {
-			if strings.Contains(err.Error(), "has not applied share.auto.offset.reset=earliest") {
-				warned.Store(true)
-			}
-		})
-		defer stop()
+		warned := watchFor(t, conn, "has not confirmed share.auto.offset.reset=earliest")
 		if err := conn.Ensure(at.Context(t, time.Second), broker.Entity{Topic: "t", Subscription: "t/g"}); !errors.Is(err, broker.ErrUnavailable) {
 			t.Errorf("with a short deadline: got %v, want ErrUnavailable", err)
 		}
-		if err := conn.Ensure(t.Context(), broker.Entity{Topic: "t", Subscription: "t/g"}); err != nil || !warned.Load() {
-			t.Errorf("got error %v, warned: %v; want only a warning", err, warned.Load())
+		if err := conn.Ensure(t.Context(), broker.Entity{Topic: "t", Subscription: "t/g"}); err != nil || !warned() {
+			t.Errorf("got error %v, warned: %v; want only a warning", err, warned())
 		}
 	})
+}
+
+// overrideGroupLookups lets respond handle the requests for a group's settings that broker 1 gets.
+func overrideGroupLookups(c *kfake.Cluster, respond func(*kmsg.DescribeConfigsResponse) (kmsg.Response, error)) {
+	var hasLookedUp atomic.Bool
+	c.ControlKey(int16(kmsg.DescribeConfigs), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		if req.(*kmsg.DescribeConfigsRequest).Resources[0].ResourceType != kmsg.ConfigResourceTypeGroupConfig {
+			return nil, nil, false
+		}
+		// The first lookup of Ensure may go to any broker, so it always succeeds.
+		if !hasLookedUp.Swap(true) || c.CurrentNode() != 1 {
+			return nil, nil, false
+		}
+		resp, err := respond(req.ResponseKind().(*kmsg.DescribeConfigsResponse))
+		return resp, err, true
+	})
+}
+
+func TestEnsureWaitsForAShareGroupThatAnotherReplicaHasConfigured(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		c, network := virtualCluster(t, slowBroker, kfake.NumBrokers(2))
+		conn := dial(t, c, shares, network)
+		shareGroup(t, clientOf(conn), "g", map[string]string{"share.auto.offset.reset": "earliest", "share.isolation.level": "read_committed"})
+		applied := time.Now().Add(8 * time.Second)
+		overrideGroupLookups(c, func(resp *kmsg.DescribeConfigsResponse) (kmsg.Response, error) {
+			level := "read_committed"
+			if time.Now().Before(applied) {
+				level = "read_uncommitted"
+			}
+			resp.Resources = []kmsg.DescribeConfigsResponseResource{{
+				Configs: []kmsg.DescribeConfigsResponseResourceConfig{{Name: "share.isolation.level", Value: &level}},
+			}}
+			return resp, nil
+		})
+		if err := conn.Ensure(t.Context(), broker.Entity{Topic: "t", Subscription: "t/g"}); err != nil {
+			t.Fatal(err)
+		}
+		if early := time.Until(applied); early > 0 {
+			t.Errorf("Ensure returned %v before the second broker had the settings", early)
+		}
+	})
+}
+
+func TestEnsureWarnsIfABrokerDoesNotConfirmAShareGroupsNewSettings(t *testing.T) {
+	for _, tc := range []struct {
+		name         string
+		failure      error // nil for no response
+		isConfigured bool
+	}{
+		{name: "no response"},
+		{name: "cut connection", failure: errors.New("the connection is cut")},
+		{name: "no warning without a change", isConfigured: true},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				c, network := virtualCluster(t, slowBroker, kfake.NumBrokers(2))
+				conn := dial(t, c, shares, network)
+				e := broker.Entity{Topic: "t", Subscription: "t/g"}
+				if tc.isConfigured {
+					at.Ensure(t, conn, e)
+				}
+				overrideGroupLookups(c, func(*kmsg.DescribeConfigsResponse) (kmsg.Response, error) { return nil, tc.failure })
+				warned := watchFor(t, conn, "has not confirmed")
+
+				// The deadline allows only one lookup to time out.
+				if err := conn.Ensure(at.Context(t, 9*time.Second), e); err != nil {
+					t.Fatal(err)
+				}
+				if got, want := warned(), !tc.isConfigured; got != want {
+					t.Errorf("warned: got %v, want %v", got, want)
+				}
+			})
+		})
+	}
 }
 
 func TestShareMemberRecoversALostAssignment(t *testing.T) {

@@ -57,7 +57,9 @@ func configure(ctx context.Context, c *client.Cluster, group string, e broker.En
 		// and for dead letters that are received without being settled.
 		want[cfgCount] = strconv.Itoa(MaxDeliveries)
 	}
+
 	var denied []string
+	changes := propagation{cluster: c, group: group, brokers: c.Client.DiscoveredBrokers()}
 	// A broker reports a change before it applies it, but applies it before it reports a later one
 	// (KAF-F-783). So the wait for cfgIsolation shows that cfgReset is in effect.
 	for _, key := range []string{cfgReset, cfgCount, cfgIsolation, cfgLock} {
@@ -66,7 +68,8 @@ func configure(ctx context.Context, c *client.Cluster, group string, e broker.En
 		}
 		switch err := alterGroup(ctx, c, group, key, want[key]); {
 		case err == nil:
-			if err := awaitSetting(ctx, c, group, key, want[key]); err != nil {
+			changes.hasChanged = true
+			if err := changes.await(ctx, key, want[key]); err != nil {
 				return err
 			}
 		case errors.Is(err, broker.ErrUnavailable):
@@ -87,6 +90,11 @@ func configure(ctx context.Context, c *client.Cluster, group string, e broker.En
 	if len(denied) > 0 {
 		c.WarnOnce("group "+group, broker.Errorf(broker.ErrUnauthorized, nil,
 			"ensure group %s: no permission to configure it; an operator must set %s, or it may skip existing records and deliver uncommitted ones", group, strings.Join(denied, ", ")))
+	}
+
+	// Another replica may just have configured the group, and only one broker has reported that.
+	if current[cfgIsolation] == want[cfgIsolation] && len(changes.brokers) > 1 {
+		return changes.await(ctx, cfgIsolation, want[cfgIsolation])
 	}
 	return nil
 }

@@ -2,6 +2,8 @@ package share
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -14,36 +16,63 @@ import (
 // maxSettingLag bounds the wait for a broker that responds, but has not learned of a changed setting.
 const maxSettingLag = 30 * time.Second
 
-// awaitSetting waits until no broker reports another value for a group's setting. The controller
-// confirms a change before the brokers have it (KAF-F-783).
-func awaitSetting(ctx context.Context, c *client.Cluster, group, key, value string) error {
-	began := time.Now()
+var errOldValue = fmt.Errorf("it still reports the old value after %v", maxSettingLag)
+
+// propagation waits for a group's settings to reach the brokers. The controller confirms a change
+// before the brokers have it (KAF-F-783).
+type propagation struct {
+	cluster *client.Cluster
+	group   string
+	brokers []*kgo.Broker // those that have confirmed every setting so far
+	// hasChanged is true once this client has changed a setting. Until then a failed lookup is no
+	// reason to warn, because the settings are usually old.
+	hasChanged bool
+}
+
+// await waits until the brokers report a setting's value. It gives up on a broker only once, so
+// that one that is down doesn't delay each setting.
+func (p *propagation) await(ctx context.Context, key, value string) error {
+	failures := make([]error, len(p.brokers))
 	var polling sync.WaitGroup
-	for _, b := range c.Client.DiscoveredBrokers() {
-		polling.Go(func() {
-			var backoff client.Backoff
-			for reportsOtherValue(ctx, b, group, key, value) && backoff.Wait(ctx) {
-				if time.Since(began) > maxSettingLag {
-					c.WarnOnce("group lag "+group, broker.Errorf(broker.ErrUnavailable, nil,
-						"ensure group %s: a broker has not applied %s=%s after %v; start no receiver until it has, or the group may skip existing records and deliver uncommitted ones",
-						group, key, value, maxSettingLag))
-					return
-				}
-			}
-		})
+	for i, b := range p.brokers {
+		polling.Go(func() { failures[i] = p.poll(ctx, b, key, value) })
 	}
 	polling.Wait()
-
 	if ctx.Err() != nil {
-		return broker.Errorf(broker.ErrUnavailable, context.Cause(ctx), "ensure group %s: %s=%s has not reached every broker yet; retry", group, key, value)
+		return broker.Errorf(broker.ErrUnavailable, context.Cause(ctx), "ensure group %s: %s=%s has not reached every broker yet; retry", p.group, key, value)
 	}
+
+	var confirmed []*kgo.Broker
+	for i, err := range failures {
+		switch {
+		case err == nil:
+			confirmed = append(confirmed, p.brokers[i])
+		case p.hasChanged || errors.Is(err, errOldValue):
+			p.cluster.WarnOnce("group lag "+p.group, broker.Errorf(client.KindOf(err, broker.ErrUnavailable), err,
+				"ensure group %s: a broker has not confirmed %s=%s, so a receiver that starts now may skip existing records and deliver uncommitted ones",
+				p.group, key, value))
+		}
+	}
+	p.brokers = confirmed
 	return nil
 }
 
-// reportsOtherValue returns false if b is down, or doesn't reveal the setting.
-func reportsOtherValue(ctx context.Context, b *kgo.Broker, group, key, value string) bool {
-	ctx, cancel := context.WithTimeout(ctx, client.Propagation)
-	defer cancel()
-	config, _ := describeGroup(ctx, b, group)
-	return config[key] != "" && config[key] != value
+// poll looks a setting up on b until b reports no other value.
+func (p *propagation) poll(ctx context.Context, b *kgo.Broker, key, value string) error {
+	began := time.Now()
+	for backoff := new(client.Backoff); ; {
+		lookup, cancel := context.WithTimeout(ctx, client.Propagation)
+		config, err := describeGroup(lookup, b, p.group)
+		cancel()
+		switch {
+		case err != nil:
+			return err
+		case config[key] == value, config[key] == "":
+			return nil
+		case time.Since(began) > maxSettingLag:
+			return errOldValue
+		case !backoff.Wait(ctx):
+			return context.Cause(ctx)
+		}
+	}
 }
