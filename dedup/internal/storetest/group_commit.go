@@ -34,7 +34,9 @@ func groupCommit[T any](t *testing.T, s Setup[T]) {
 	o := quick
 	o.Took = func(messages int, _ time.Duration) { grouped.Add(int64(messages - 1)) }
 	type cancelKey struct{}
+	var starting sync.WaitGroup // the round's handlers
 	h := dedup.Handler(dedup.New[T](&unreliable[T]{PositionDriver: s.Driver}, "c", o), func(ctx context.Context, tx T, d *broker.Delivery) error {
+		starting.Wait() // otherwise a store that never blocks can finish each message before the next one starts
 		if err := s.Effect(ctx, tx, d.ID); err != nil {
 			return err
 		}
@@ -52,13 +54,15 @@ func groupCommit[T any](t *testing.T, s Setup[T]) {
 		return nil
 	}, dedup.GroupCommit(1))
 
+	keys := []string{"a", "b", "cancel", "d", "e", "error", "f", "g", "panic", "q", "r", "statement", "t", "u"}
 	var good []string
 	for round := 0; grouped.Load() < 15; round++ { // the scheduler decides which messages share a group
 		if round == 100 {
 			t.Fatal("concurrent messages don't share transactions")
 		}
 		var handlers sync.WaitGroup
-		for i, key := range []string{"a", "b", "cancel", "d", "e", "error", "f", "g", "panic", "q", "r", "statement", "t", "u"} {
+		starting.Add(len(keys))
+		for i, key := range keys {
 			d := &broker.Delivery{Message: broker.Message{ID: fmt.Sprint(round, "-", i), Key: key}}
 			if len(key) == 1 {
 				good = append(good, d.ID)
@@ -67,6 +71,7 @@ func groupCommit[T any](t *testing.T, s Setup[T]) {
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 				ctx = context.WithValue(ctx, cancelKey{}, cancel)
+				starting.Done()
 				var err error
 				for postponed := true; postponed && ctx.Err() == nil; _, postponed = broker.Postponed(err) {
 					err = h(ctx, d)
