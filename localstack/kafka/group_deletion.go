@@ -17,7 +17,7 @@ import (
 // deletes the group. kfake writes the deletion of an offset to disk, but not
 // the deletion of a group. The old offsets would otherwise return after a
 // crash, and consumers could skip records of a recreated topic.
-func (b *backend) persistGroupDeletion(cluster *kfake.Cluster) {
+func (b *backend) persistGroupDeletion(cluster *kfake.Cluster, held *heldRequests) {
 	cluster.ControlKey(int16(kmsg.DeleteGroups), func(req kmsg.Request) (kmsg.Response, error, bool) {
 		var groups []*kfake.GroupInfo
 		for _, name := range req.(*kmsg.DeleteGroupsRequest).Groups {
@@ -28,9 +28,8 @@ func (b *backend) persistGroupDeletion(cluster *kfake.Cluster) {
 		if len(groups) == 0 {
 			return nil, nil, false
 		}
-		failed := make(chan error, 1)
-		cluster.SleepControl(func() { failed <- b.deleteOffsets(groups) })
-		err := <-failed
+		err := net.ErrClosed // the result if the emulator is stopping
+		held.hold(cluster, func() { err = b.deleteOffsets(groups) })
 		if err != nil {
 			cluster.KeepControl()
 		}

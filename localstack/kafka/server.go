@@ -51,6 +51,7 @@ type backend struct {
 	groups    kafkaproxy.GroupConfigs
 	cluster   *kfake.Cluster
 	waiting   *waitingMembers
+	held      *heldRequests
 	denyAdmin atomic.Bool
 	warnings  warn.Once
 
@@ -85,6 +86,7 @@ func (b *backend) Start(ctx context.Context, dir string) error {
 	b.inside, b.ports = nil, nil
 	b.mu.Unlock()
 	b.waiting = newWaitingMembers(b.newDirectClient)
+	b.held = new(heldRequests)
 	cluster, err := kfake.NewCluster(opts...)
 	if err != nil {
 		return fmt.Errorf("localstack: kafka: %w", err)
@@ -98,9 +100,9 @@ func (b *backend) Start(ctx context.Context, dir string) error {
 	applyRecordRules(cluster)
 	ignoreFilterCase(cluster)
 	b.autoCreateTopics(cluster)
-	b.persistGroupDeletion(cluster)
+	b.persistGroupDeletion(cluster, b.held)
 	b.installDenials(cluster)
-	b.waiting.install(cluster)
+	b.waiting.install(cluster, b.held)
 	b.cluster = cluster
 	return nil
 }
@@ -143,7 +145,7 @@ func (b *backend) dial(broker int, client net.Addr) (net.Conn, error) {
 }
 
 func (b *backend) Stop(ctx context.Context) error {
-	c := b.cluster
+	c, held := b.cluster, b.held
 	if c == nil {
 		return nil
 	}
@@ -153,6 +155,7 @@ func (b *backend) Stop(ctx context.Context) error {
 	inside := b.inside
 	b.mu.Unlock()
 	return proxy.WaitFor(ctx, "kafka to stop", func() {
+		held.close()
 		c.Close()
 		for _, ln := range inside {
 			ln.Conns.Wait()

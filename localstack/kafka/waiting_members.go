@@ -34,7 +34,7 @@ func newWaitingMembers(newClient func() (*kgo.Client, error)) *waitingMembers {
 	return w
 }
 
-func (w *waitingMembers) install(cluster *kfake.Cluster) {
+func (w *waitingMembers) install(cluster *kfake.Cluster, held *heldRequests) {
 	w.cluster = cluster
 	cluster.ControlKey(int16(kmsg.JoinGroup), func(req kmsg.Request) (kmsg.Response, error, bool) {
 		join := req.(*kmsg.JoinGroupRequest)
@@ -50,7 +50,7 @@ func (w *waitingMembers) install(cluster *kfake.Cluster) {
 		s := req.(*kmsg.SyncGroupRequest)
 		member := kmsg.HeartbeatRequest{Group: s.Group, Generation: s.Generation, MemberID: s.MemberID, InstanceID: s.InstanceID}
 		if _, leader := w.leaders.LoadAndDelete(s.MemberID); !leader && len(s.GroupAssignment) == 0 && w.isWaiting(member, state) {
-			cluster.SleepControl(func() { w.keepAlive(member, state, time.Millisecond, kafkaMinSession/3) })
+			held.hold(cluster, func() { w.keepAlive(member, state, time.Millisecond, kafkaMinSession/3) })
 		}
 		return nil, nil, false
 	})

@@ -133,3 +133,18 @@ func TestEmulatorClosesWhileMemberWaits(t *testing.T) {
 		}
 	})
 }
+
+func TestEmulatorClosesWhileManyRequestsAreHeld(t *testing.T) {
+	withJoinedGroup(t, func(t *testing.T, _, follower *member) {
+		for range 50 {
+			client, err := kgo.NewClient(follower.client.Opts()...)
+			must(t, err)
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+			if resp, err := client.Request(ctx, &kmsg.SyncGroupRequest{Group: "g", MemberID: follower.id, Generation: follower.generation}); err == nil {
+				t.Errorf("the follower did not wait: %+v", resp)
+			}
+			cancel()
+			client.Close()
+		}
+	})
+}
