@@ -6,7 +6,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kfake"
@@ -45,7 +44,6 @@ func delayConfigChanges(t *testing.T, c *kfake.Cluster, cl *kgo.Client, lag time
 func watchFor(t *testing.T, conn broker.Conn, text string) func() bool {
 	warnings := at.WatchErrors(t, conn)
 	return func() bool {
-		synctest.Wait() // warnings arrive on another goroutine
 		return strings.Contains(fmt.Sprint(warnings.Of(broker.ErrUnavailable)), text)
 	}
 }
