@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
@@ -19,6 +20,8 @@ type limitedTopic struct {
 	c broker.Conn
 	e broker.Entity
 	p broker.Publisher
+
+	nodes []*server.Server // the cluster, if there is one
 }
 
 func newLimitedTopic(t *testing.T, c broker.Conn, partitions int) limitedTopic {
@@ -35,7 +38,7 @@ func newLimitedTopic(t *testing.T, c broker.Conn, partitions int) limitedTopic {
 	}
 	e.Group, e.Lease = "billing", longLease
 	// A node of a cluster may learn of a new stream only after Ensure returns.
-	return limitedTopic{t, c, e, broker.Retry(at.OpenPublisher(t, c, e.Topic), broker.RetryPolicy{})}
+	return limitedTopic{t: t, c: c, e: e, p: broker.Retry(at.OpenPublisher(t, c, e.Topic), broker.RetryPolicy{})}
 }
 
 func (l limitedTopic) publish(n int, key string) {
@@ -45,6 +48,27 @@ func (l limitedTopic) publish(n int, key string) {
 		msgs[i].Key = key
 	}
 	at.Publish(l.t, l.p, msgs...)
+	// A consumer reads its own node's copy of the stream, which may lag (NATS-F-706).
+	at.Eventually(l.t, "every node to store the messages", l.isReplicated)
+}
+
+// isReplicated reports whether each node's streams end at the same sequences.
+func (l limitedTopic) isReplicated() bool {
+	totals := map[uint64]bool{}
+	for _, node := range l.nodes {
+		info, err := node.Jsz(&server.JSzOptions{Accounts: true, Streams: true})
+		if err != nil {
+			l.t.Fatal(err)
+		}
+		var total uint64
+		for _, account := range info.AccountDetails {
+			for _, s := range account.Streams {
+				total += s.State.LastSeq
+			}
+		}
+		totals[total] = true
+	}
+	return len(totals) <= 1
 }
 
 func (l limitedTopic) consume(r broker.Receiver, n int) {
@@ -123,16 +147,20 @@ func TestRunningReceiverReportsRemovedMessages(t *testing.T) {
 
 func TestLostMessagesAreCountedOnce(t *testing.T) {
 	t.Parallel()
-	conns := map[string]func(*testing.T) broker.Conn{
-		"server":  func(t *testing.T) broker.Conn { return dialShared(t) },
-		"cluster": func(t *testing.T) broker.Conn { return dialTo(t, cluster(t)[0].ClientURL(), Replicas(3)) },
+	conns := map[string]func(*testing.T) (broker.Conn, []*server.Server){
+		"server": func(t *testing.T) (broker.Conn, []*server.Server) { return dialShared(t), nil },
+		"cluster": func(t *testing.T) (broker.Conn, []*server.Server) {
+			nodes := cluster(t)
+			return dialTo(t, nodes[0].ClientURL(), Replicas(3)), nodes
+		},
 	}
 	for name, dial := range conns {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := dial(t)
+			c, nodes := dial(t)
 			for _, partitions := range []int{0, 4} {
 				l := newLimitedTopic(t, c, partitions)
+				l.nodes = nodes
 				l.publish(25, "")
 				at.Ensure(t, c, l.e)
 				atOpen, check := l.watch()
@@ -167,7 +195,7 @@ func TestOtherTopicsOfAStreamDoNotCountAsLost(t *testing.T) {
 	c := dialShared(t)
 	s := newSharedStream(t, c, jetstream.StreamConfig{MaxMsgs: 10})
 	at.Ensure(t, c, s.orders)
-	l := limitedTopic{t, c, s.orders, at.OpenPublisher(t, c, s.invoices.Topic)}
+	l := limitedTopic{t: t, c: c, e: s.orders, p: at.OpenPublisher(t, c, s.invoices.Topic)}
 
 	l.publish(25, "")
 	atOpen, check := l.watch()
