@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -31,11 +32,18 @@ func (h healthHook) OnBrokerConnect(b kgo.BrokerMetadata, _ time.Duration, _ net
 func (h healthHook) OnBrokerE2E(b kgo.BrokerMetadata, key int16, e kgo.BrokerE2E) {
 	switch err := e.Err(); {
 	case errors.Is(err, context.DeadlineExceeded): // the caller's deadline; the caller gets the error
+	case wasQueuedOnClosedConnection(e): // if the connection failed, an earlier request has reported that
 	case err != nil:
 		h.reportFailure(err, kmsg.NameForKey(key)+" request to", b)
 	case h.contact == nil || h.contact(kmsg.Key(key)):
 		h.monitor.ReportContact()
 	}
+}
+
+// wasQueuedOnClosedConnection reports whether a request failed only because franz-go had closed its
+// connection, as it does when an earlier request is cancelled. franz-go doesn't export that error.
+func wasQueuedOnClosedConnection(e kgo.BrokerE2E) bool {
+	return e.WriteErr != nil && strings.HasPrefix(e.WriteErr.Error(), "the broker connection has died")
 }
 
 func (h healthHook) reportFailure(err error, what string, b kgo.BrokerMetadata) {

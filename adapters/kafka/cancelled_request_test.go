@@ -1,0 +1,45 @@
+package kafka
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	at "github.com/onceline/onceline/adapters/internal/adaptertest"
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/bubbletest"
+)
+
+// franz-go closes the connection of a cancelled request, which fails the requests behind it.
+func TestRequestBehindACancelledOneIsNotReported(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		c, network := virtualCluster(t, slowBroker)
+		conn := dial(t, c, network)
+		reported := at.WatchErrors(t, conn)
+		c.ControlKey(int16(kmsg.ListGroups), func(kmsg.Request) (kmsg.Response, error, bool) {
+			c.KeepControl()
+			return nil, nil, true // no response
+		})
+
+		first, cancel := context.WithCancel(t.Context())
+		var requests sync.WaitGroup
+		for _, ctx := range []context.Context{first, t.Context()} {
+			requests.Go(func() {
+				if _, err := clientOf(conn).SeedBrokers()[0].Request(ctx, kmsg.NewPtrListGroupsRequest()); err == nil {
+					t.Error("a request without a response succeeded")
+				}
+			})
+			synctest.Wait()
+		}
+		cancel()
+		requests.Wait()
+		synctest.Wait()
+
+		if errs := reported.Of(broker.ErrUnavailable); len(errs) > 0 {
+			t.Errorf("reported %v", errs)
+		}
+	})
+}
