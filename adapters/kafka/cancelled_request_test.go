@@ -13,13 +13,13 @@ import (
 	"github.com/onceline/onceline/internal/bubbletest"
 )
 
-// franz-go closes the connection of a cancelled request, which fails the requests behind it.
+// franz-go closes the connection of a cancelled fetch, which fails the requests behind it.
 func TestRequestBehindACancelledOneIsNotReported(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, network := virtualCluster(t, slowBroker)
-		conn := dial(t, c, network)
-		reported := at.WatchErrors(t, conn)
-		c.ControlKey(int16(kmsg.ListGroups), func(kmsg.Request) (kmsg.Response, error, bool) {
+		r := at.OpenReceiver(t, dial(t, c, network, slowClient), "t/g")
+		reported := at.WatchErrors(t, r)
+		c.ControlKey(int16(kmsg.Fetch), func(kmsg.Request) (kmsg.Response, error, bool) {
 			c.KeepControl()
 			return nil, nil, true // no response
 		})
@@ -28,7 +28,7 @@ func TestRequestBehindACancelledOneIsNotReported(t *testing.T) {
 		var requests sync.WaitGroup
 		for _, ctx := range []context.Context{first, t.Context()} {
 			requests.Go(func() {
-				if _, err := clientOf(conn).SeedBrokers()[0].Request(ctx, kmsg.NewPtrListGroupsRequest()); err == nil {
+				if _, err := clientOf(r).SeedBrokers()[0].Request(ctx, kmsg.NewPtrFetchRequest()); err == nil {
 					t.Error("a request without a response succeeded")
 				}
 			})

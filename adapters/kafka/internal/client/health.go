@@ -41,7 +41,7 @@ func (h healthHook) OnBrokerE2E(b kgo.BrokerMetadata, key int16, e kgo.BrokerE2E
 }
 
 // wasQueuedOnClosedConnection reports whether a request failed only because franz-go had closed its
-// connection, as it does when an earlier request is cancelled. franz-go doesn't export that error.
+// connection, as it does when an earlier fetch is cancelled. franz-go doesn't export that error.
 func wasQueuedOnClosedConnection(e kgo.BrokerE2E) bool {
 	return e.WriteErr != nil && strings.HasPrefix(e.WriteErr.Error(), "the broker connection has died")
 }
