@@ -88,8 +88,9 @@ func TestGroupAtFourFifthsOfItsLimitRecovers(t *testing.T) {
 
 				y.Logf("recovered in %s, with at most %d calls in a second", time.Since(began), calls.mostInASecond())
 
-				// A second can have the permits of two, because transactions delay the calls.
-				if most := calls.mostInASecond(); c.limit == "RateLimit" && most > 21 {
+				// A permit lasts 500 ms plus two transactions, so one second can use those of 2.3 s,
+				// and the limiter's burst of one.
+				if most := calls.mostInASecond(); c.limit == "RateLimit" && most > 24 {
 					y.Errorf("%d calls began within one second", most)
 				}
 			})
