@@ -26,6 +26,20 @@ func TestDrainWaitsForDelayedRetries(t *testing.T) {
 	})
 }
 
+// RabbitMQ's receiver requeues a message that arrives after Receive, unless the next call follows soon.
+func TestDrainMovesAMessageThatTakesLongerThanWait(t *testing.T) {
+	t.Parallel()
+	stack, rabbit, nats := bridged(t)
+	s := shell{t, rabbit}
+	const ensure = "sub --url URL --topic orders --group app --ensure --wait 1ms"
+	s.run(0, "", ensure)
+	shell{t, nats}.run(0, "", ensure)
+	s.run(0, "", "pub --url URL --topic orders x")
+
+	stack.Emulator(localstack.RabbitMQName).Slow(localstack.Slowness{Delay: 80 * time.Millisecond})
+	s.run(0, "", "bridge --from URL --from-topic orders --group app --to "+nats+" --topic orders --drain --wait 10ms", "moved 1 (")
+}
+
 func TestDrainRequiresOnlyNamedGroupsToBeEmpty(t *testing.T) {
 	t.Parallel()
 	inMemory(t, func(s shell) {

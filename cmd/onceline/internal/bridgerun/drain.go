@@ -11,8 +11,10 @@ import (
 	"github.com/onceline/onceline/cmd/onceline/internal/cli"
 	"github.com/onceline/onceline/cmd/onceline/internal/inspect"
 	"github.com/onceline/onceline/conformance/report"
-	"github.com/onceline/onceline/internal/sleep"
 )
+
+// recountInterval is how long a drain receives nothing before it queries the backlog again.
+const recountInterval = 5 * time.Second
 
 // awaitBacklog runs the idle engine again while the broker reports messages in its group:
 // delayed retries, those that another consumer holds, or an approximate count that lags. It
@@ -31,16 +33,28 @@ func (m *mover) awaitBacklog(ctx context.Context) error {
 		if first {
 			m.log.Printf("onceline: %v; waiting for up to %v (--patience)", left, m.f.Patience)
 		}
-		received := m.engine.Stats().Received
-		sleep.For(ctx, time.Second-m.f.Wait) // limits the rate of queries
-		if err := m.engine.Run(ctx); err != nil {
+		hasReceived, err := m.awaitMessage(ctx, min(recountInterval, m.f.Patience-time.Since(lastArrival)))
+		if err != nil {
 			return err
 		}
-		if m.engine.Stats().Received > received {
+		if hasReceived {
 			lastArrival = time.Now()
 		}
 	}
 	return nil
+}
+
+// awaitMessage runs the engine until it has received a message, or limit has passed. It doesn't
+// pause between runs, because a receiver may requeue a message that takes longer than --wait to arrive.
+func (m *mover) awaitMessage(ctx context.Context, limit time.Duration) (hasReceived bool, err error) {
+	before, began := m.engine.Stats().Received, time.Now()
+	for {
+		err = m.engine.Run(ctx)
+		hasReceived = m.engine.Stats().Received > before
+		if hasReceived || err != nil || ctx.Err() != nil || time.Since(began) >= limit {
+			return hasReceived, err
+		}
+	}
 }
 
 // checkSource reports the messages that a drain has left at the source, and returns the exit
