@@ -29,8 +29,8 @@ type propagation struct {
 	hasChanged bool
 }
 
-// await waits until the brokers report a setting's value. It gives up on a broker only once, so
-// that one that is down doesn't delay each setting.
+// await waits until the brokers report a setting's value. Later calls skip a broker that
+// fails, so a broker that is down delays Ensure only once.
 func (p *propagation) await(ctx context.Context, key, value string) error {
 	failures := make([]error, len(p.brokers))
 	var polling sync.WaitGroup

@@ -13,7 +13,7 @@ import (
 	"github.com/onceline/onceline/conformance/report"
 )
 
-// recountInterval is how long a drain receives nothing before it queries the backlog again.
+// recountInterval is how long a drain waits for a message before it queries the backlog again.
 const recountInterval = 5 * time.Second
 
 // awaitBacklog runs the idle engine again while the broker reports messages in its group:
