@@ -22,7 +22,7 @@ const recountInterval = 5 * time.Second
 func (m *mover) awaitBacklog(ctx context.Context) error {
 	lastArrival := time.Now()
 	for first := true; ctx.Err() == nil; first = false {
-		left := inspect.LeftInGroup(ctx, m.fromConn, m.f.sourceEntity())
+		left := m.countBacklog(ctx)
 		if ctx.Err() != nil {
 			break
 		}
@@ -44,9 +44,27 @@ func (m *mover) awaitBacklog(ctx context.Context) error {
 	return nil
 }
 
+// countBacklog returns the messages left in the bridge's group. It may close the source's receiver.
+func (m *mover) countBacklog(ctx context.Context) inspect.Leftover {
+	left := inspect.LeftInGroup(ctx, m.fromConn, m.f.sourceEntity())
+	if !left.Unconfirmed() || ctx.Err() != nil {
+		return left
+	}
+	// RabbitMQ can't count the messages in flight, but there are none without a consumer.
+	m.unsubscribe(ctx)
+	return inspect.LeftInGroup(ctx, m.fromConn, m.f.sourceEntity())
+}
+
 // awaitMessage runs the engine until it has received a message, or limit has passed. It doesn't
 // pause between runs, because a receiver may requeue a message that takes longer than --wait to arrive.
 func (m *mover) awaitMessage(ctx context.Context, limit time.Duration) (hasReceived bool, err error) {
+	if m.rcv.isClosed {
+		if err := m.subscribe(ctx, m.f); ctx.Err() != nil {
+			return false, nil
+		} else if err != nil {
+			return false, err
+		}
+	}
 	before, began := m.engine.Stats().Received, time.Now()
 	for {
 		err = m.engine.Run(ctx)
@@ -96,15 +114,8 @@ func (m *mover) requiredLeftovers(ctx context.Context, strict bool) (required []
 	if ctx.Err() != nil {
 		return []inspect.Leftover{*m.left}
 	}
-	source, own := m.f.sourceEntity(), *m.left
-	if own.Unconfirmed() {
-		// RabbitMQ can't count the messages in flight, but there are none without a consumer.
-		closing, cancel := context.WithTimeout(ctx, cli.CloseTimeout)
-		_ = m.rcv.Close(closing) // resources.close reports the error
-		cancel()
-		own = inspect.LeftInGroup(ctx, m.fromConn, source)
-	}
-	required = append(required, own)
+	source := m.f.sourceEntity()
+	required = append(required, *m.left)
 	optional := func(left inspect.Leftover) {
 		if left.Found() {
 			cli.Warn(m.log, "%v; this bridge does not move those messages", left)

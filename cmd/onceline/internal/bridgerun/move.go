@@ -52,7 +52,7 @@ func (m *mover) run(ctx context.Context, together bool) error {
 	if m.box != nil {
 		o.Window = 0 // the relay enforces the dedup window
 	}
-	m.engine = bridge.New(m.rcv, to, o)
+	m.engine = bridge.New(&m.rcv, to, o)
 	beside, stop := context.WithCancel(ctx)
 	defer stop()
 	var others sync.WaitGroup

@@ -18,7 +18,7 @@ import (
 
 // resources holds the opened parts of a bridge, and the functions that close them.
 type resources struct {
-	rcv               broker.Receiver
+	rcv               reopenableReceiver
 	far               broker.Publisher // the destination's publisher; nil without --to
 	fromConn, farConn broker.Conn
 	records           dedup.RelayRecords // box, if the relay publishes in transactions; otherwise nil
@@ -109,10 +109,9 @@ func (f *Options) open(ctx context.Context, log *cli.Writer) (*resources, error)
 		return s, err
 	}
 	s.fromConn = c
-	if s.rcv, err = broker.Subscribe(ctx, c, f.sourceEntity(), f.IDs.ReceiverOptions(f.From)...); err != nil {
-		return s, cli.Classify(fmt.Errorf("--from: %w", err))
+	if err := s.subscribe(ctx, f); err != nil {
+		return s, cli.Classify(err)
 	}
-	s.closeLater("--from", s.rcv.Close) // commits the settled messages, and releases the rest
 	return s, nil
 }
 
