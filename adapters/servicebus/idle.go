@@ -26,7 +26,7 @@ const (
 	// acceptHold replaces idleHold after a Receive that returned no messages. It is long
 	// enough for the next Receive to continue an accept in progress, and too short to starve
 	// other receivers.
-	acceptHold = 50 * time.Millisecond
+	acceptHold = 200 * time.Millisecond
 )
 
 // checkIdle tests an idle link by peeking at the entity, and drops the link if the service

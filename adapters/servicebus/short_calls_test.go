@@ -92,3 +92,21 @@ func TestSenderByShortCalls(t *testing.T) {
 		}
 	})
 }
+
+// Accepting a session takes many round trips, so a brief pause between calls must not release it.
+func TestSessionArrivesDespitePausesBetweenShortCalls(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		n, _, e, p, r := ends(t, ordered)
+		at.Publish(t, p, keyed("a", "k"))
+		n.inject(t, fault.Fault{API: "flow", Match: e.Topic, Kind: fault.Delay, Delay: 300 * time.Millisecond})
+
+		for range 100 {
+			if ds := at.TryReceive(t, r, 1, 20*time.Millisecond); len(ds) > 0 {
+				at.Ack(t, ds...)
+				return
+			}
+			time.Sleep(150 * time.Millisecond)
+		}
+		t.Error("no message arrived")
+	})
+}
