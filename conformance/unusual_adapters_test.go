@@ -406,3 +406,13 @@ func TestNotVerifiableDeviationSkipsOnlyItsProbe(t *testing.T) {
 	}
 	q.want(t, boundary.SettleDouble, boundary.Refused)
 }
+
+// A receiver of sessions needs a handshake for each key.
+func TestSlowReceiverIsNotMistakenForHoarding(t *testing.T) {
+	quirks{receive: func(ctx context.Context, r broker.Receiver, _ int) ([]broker.Delivery, error) {
+		if !sleep.For(ctx, 2*time.Second) {
+			return nil, ctx.Err()
+		}
+		return r.Receive(ctx, 1)
+	}}.want(t, boundary.DeliverPrefetch, boundary.Exact)
+}

@@ -320,8 +320,16 @@ func probePrefetch(ctx context.Context, b *bench.Bench) error {
 		b.NotApplicable(boundary.DeliverPrefetch, "a message stays with one receiver while that receiver is alive, however few messages it requests")
 		return nil
 	}
-	var lease time.Duration
-	e, err := b.Setup(ctx, func(w *broker.Entity) { lease = requestLongLease(b, w) })
+	const total, asked = 5, 2
+	// Each call of Receive gets its own timeout, because each key may need its own session.
+	lease, timeout := b.Target.Lease, b.LongWait()
+	e, err := b.Setup(ctx, func(w *broker.Entity) {
+		if b.Target.WishLease && b.Instance.Advance == nil {
+			timeout = min(timeout, max(w.Lease, holdLease)*3/4)
+			lease = max(w.Lease, (total-1)*holdLease)
+			w.Lease = lease
+		}
+	})
 	if err != nil {
 		return err
 	}
@@ -329,8 +337,7 @@ func probePrefetch(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	const asked = 2
-	ms := b.Messages(5)
+	ms := b.Messages(total)
 	for i := range ms {
 		ms[i].Key = "key of " + ms[i].ID
 	}
@@ -348,14 +355,14 @@ func probePrefetch(ctx context.Context, b *bench.Bench) error {
 		b.Answer(boundary.DeliverPrefetch, boundary.Hoarded, "Receive returned %d deliveries, although %d were requested", len(held), asked)
 		return nil
 	}
-	within := b.LongWait()
-	if b.Instance.Advance == nil && lease > 0 {
-		within = min(within, lease*3/4) // a later delivery could be caused by a lease expiry
-	}
 	start, rest := time.Now(), len(ms)-len(held)
 	got := map[string]bool{}
 	for len(got) < rest {
-		ds, err := b.Receive(ctx, other, rest-len(got), max(time.Millisecond, within-time.Since(start)))
+		within := timeout
+		if b.Instance.Advance == nil && lease > 0 {
+			within = min(within, lease*3/4-time.Since(start)) // a later delivery could be caused by a lease expiry
+		}
+		ds, err := b.Receive(ctx, other, rest-len(got), max(time.Millisecond, within))
 		if err != nil {
 			return err
 		}
