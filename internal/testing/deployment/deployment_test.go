@@ -113,6 +113,9 @@ func (d *deployment) killNode(offset int) {
 	d.await("all nodes are in sync", func() bool {
 		var err error
 		holder, err = d.cluster.holder(d.t.Context())
+		if err != nil {
+			d.logf("can't query the replicas: %v", err)
+		}
 		return err == nil && holder.InSync == nodes
 	})
 	d.nearestNode = (holder.Leader + offset) % nodes
