@@ -1,6 +1,7 @@
 package contract
 
 import (
+	"context"
 	"time"
 
 	"github.com/onceline/onceline/broker"
@@ -60,11 +61,10 @@ func (s *scenario) keepDelays() {
 }
 
 // extendBeyondTheLease checks that an extension which is longer than the subscription's lease holds as
-// reported. With a manual clock, the random workload has enough such cases.
+// reported. With a manual clock, extendBatch does that.
 func (s *scenario) extendBeyondTheLease() {
 	m := &s.w.model
-	waitable := s.w.leasesExpire && s.w.Instance.Advance == nil
-	if !waitable || m.permitsDuplicates() || m.permits(boundary.DeliverLeaseExtend, boundary.Ignored, boundary.Overstated) {
+	if s.w.Instance.Advance != nil || !s.canJudgeExtensions() {
 		return
 	}
 	e := s.entity("")
@@ -78,6 +78,46 @@ func (s *scenario) extendBeyondTheLease() {
 	if o.State == broker.Confirmed && s.w.Now().Before(d.Lease) && s.arrivesBefore(r, d.ID, o.Lease, m.lease*3/2) {
 		s.fail(ruleOneHolder, "%s is redelivered before the end of its extended lease", d.ID)
 	}
+}
+
+// extendBatch checks that the last extension of a batch holds as reported. The random workload can
+// miss that, because its faults excuse redeliveries. It advances the manual clock, so it must run alone.
+func (s *scenario) extendBatch() {
+	if !s.canJudgeExtensions() {
+		return
+	}
+	e := s.entity("")
+	s.w.RelaxLease(&e)
+	s.ensure(e)
+	r := s.subscribe(e)
+	s.publish(e, s.messages(2)...)
+
+	lease := s.w.model.lease
+	ds := s.receiveWithin(r, 2, s.w.LongWait())
+	if len(ds) == 0 {
+		return
+	}
+	batch := make([]broker.Settlement, len(ds))
+	for i := range ds {
+		batch[i] = broker.Settlement{Delivery: &ds[i], Action: broker.Extend, Delay: 3 * lease}
+	}
+	s.must(func(ctx context.Context) error { return r.Settle(ctx, batch) })
+	last := batch[len(batch)-1]
+	s.log("Extend of %s, the last of %d in its batch: %s", last.Delivery.ID, len(batch), last.Outcome.State)
+	if s.err != nil || last.Outcome.State != broker.Confirmed {
+		return
+	}
+
+	s.w.Instance.Advance(lease * 3 / 2)
+	if s.arrivesBefore(r, last.Delivery.ID, last.Outcome.Lease, 40*poll) {
+		s.fail(ruleOneHolder, "%s is redelivered before the end of its extended lease", last.Delivery.ID)
+	}
+}
+
+// canJudgeExtensions reports whether a redelivery during an extended lease is observable and a bug.
+func (s *scenario) canJudgeExtensions() bool {
+	m := &s.w.model
+	return s.w.leasesExpire && !m.permitsDuplicates() && !m.permits(boundary.DeliverLeaseExtend, boundary.Ignored, boundary.Overstated)
 }
 
 // arrivesBefore reports whether one Receive returns the message before it is due, although r has kept

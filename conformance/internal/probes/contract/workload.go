@@ -130,6 +130,7 @@ func (w *workload) disturb(ctx context.Context) error {
 	awaitScenarios := w.startScenarios(ctx)
 	if w.Instance.Advance != nil {
 		awaitScenarios() // the steps would end their leases
+		w.runScenario(ctx, "batch extension", "y", (*scenario).extendBatch)
 	}
 
 	// Receivers share connections, so that one's Close can harm another.
