@@ -92,11 +92,18 @@ func localSQS(p Progress) []conformance.Target {
 	for _, by := range []struct {
 		name  string
 		start func(context.Context, ...servers.ServerOption) (*servers.Server, error)
-	}{{"elasticmq", servers.StartElasticMQ}, {"moto", servers.StartMoto}, {"localstack", servers.StartLocalStack}} {
+		query string
+	}{
+		{name: "elasticmq", start: servers.StartElasticMQ},
+		// Concurrent requests can duplicate or lose a message in moto (SQS-F-745), so each
+		// call sends one request at a time.
+		{name: "moto", start: servers.StartMoto, query: "?max-requests=1"},
+		{name: "localstack", start: servers.StartLocalStack},
+	} {
 		one := &sharedServer[*servers.Server]{name: by.name, start: func(ctx context.Context) (*servers.Server, error) {
 			return by.start(ctx, p.option(by.name))
 		}}
-		ts = append(ts, sqsServer(one, sqsStandardTarget(), "", ""), sqsServer(one, sqsFIFOTarget(), ".fifo", ""))
+		ts = append(ts, sqsServer(one, sqsStandardTarget(), "", by.query), sqsServer(one, sqsFIFOTarget(), ".fifo", by.query))
 		if by.name == "localstack" {
 			ts = append(ts, sqsServer(one, sqsFIFOGroupsTarget(), ".fifo", "?high-throughput=true"))
 		}
