@@ -69,7 +69,8 @@ func dial(ctx context.Context, u *url.URL, opts []Option) (broker.Conn, error) {
 // Prefer [Dial]. With New, publishes and acks share one socket, so a memory alarm blocks
 // both without an error. Each message also costs a system call. If the node announces the
 // capability accept_consumer_cancel_ok, a consumer timeout at the moment when a receiver's
-// channel closes can end nc (RMQ-F-704).
+// channel closes can end nc (RMQ-F-704). So can a call that begins just as the node closes
+// its channel, for example after a refused publish (RMQ-F-703).
 //
 // New returns broker.ErrInvalid for a client with automatic recovery, because recovery
 // reuses the delivery tags of unsettled deliveries (RMQ-F-11).

@@ -326,7 +326,7 @@ func (l *client) handshake(ctx context.Context, nc net.Conn, a config.Address) (
 	}
 	// The SDK's recovery stays off: it would reuse the delivery tags of unsettled deliveries
 	// (RMQ-F-11).
-	c, err := amqp.Open(&capabilityWriter{Conn: conn}, cfg)
+	c, err := amqp.Open(&capabilityWriter{Conn: newLateFrameFilter(conn)}, cfg)
 	if err != nil {
 		_ = conn.Close()
 		if errors.Is(err, amqp.ErrCredentials) || errors.Is(err, amqp.ErrVhost) {
