@@ -44,10 +44,11 @@ func lease(t *testing.T, client rueidis.Client) {
 	l := dedup.NewLease(s, "c", dedup.LeaseOptions{Lease: time.Minute})
 	ctx := t.Context()
 	result := append([]byte("answer\x00\xff\r\n"), bytes.Repeat([]byte{0}, 1000)...)
+	eventTime := time.Now()
 	for _, id := range []string{"a", "", "b"} {
 		k := byID("timed")
 		if id == "" {
-			k.At = time.Now() // another record than the one without a time
+			k.At = eventTime // another record than the one without a time
 		} else {
 			k.ID = id
 		}
@@ -115,7 +116,7 @@ func lease(t *testing.T, client rueidis.Client) {
 	do(t, client, "SET", keys[0], "PROCESSING")
 	onEach(t, client, "SCRIPT", "FLUSH") // as after a restart without it
 	failed := 0
-	for _, r := range l.Reserve(ctx, byID("a"), byID("b"), dedup.Key{ID: "timed", At: time.Now()}) {
+	for _, r := range l.Reserve(ctx, byID("a"), byID("b"), dedup.Key{ID: "timed", At: eventTime}) {
 		if r.Err != nil {
 			failed++
 		} else if r.Claim != dedup.Seen {
