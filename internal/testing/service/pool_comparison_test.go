@@ -56,6 +56,7 @@ const (
 	lateRefusal     allowedDifference = "before the first savepoint, a later call returns the error of Publish"
 	latePrepare     allowedDifference = "the error of Prepare comes when the statement runs"
 	openRowsPublish allowedDifference = "Publish works while rows are open, as if they had been closed"
+	lostTermination allowedDifference = "the commit is unknown if the server's error about an ended session doesn't arrive"
 )
 
 type poolDialect struct {
@@ -185,6 +186,8 @@ type txOutcome struct {
 	err       string       // the kind of InTx's error
 	committed string
 	outside   string // the lock timeout of a query after the transaction
+
+	sawTermination bool // InTx returned PostgreSQL's own error for an ended session
 }
 
 const nothingCommitted = "rows [], events [], copies []"
@@ -224,6 +227,9 @@ func (s *poolSide) run(p txProgram) (o txOutcome) {
 	}
 
 	o.err = transactionErrorKind(err)
+	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
+		o.sawTermination = e.Code == "57P01"
+	}
 	o.committed = fmt.Sprintf("rows %v, events %v, copies %v", s.y.takeRows("effects", "concat(name, '=', n)", "name, n"),
 		s.y.takeRows("onceline_outbox", "id", "seq"), s.y.takeRows("onceline_kept", "id", "id"))
 	return o
@@ -328,7 +334,7 @@ func (d poolDialect) agrees(p txProgram, got, want txOutcome) bool {
 		case strings.HasPrefix(name, "prepare") && g.err == w.err && d.allows(latePrepare):
 			continue
 		case hidesError && !hasSavepoint && d.allows(lateRefusal):
-			return failsLater(got, i, w.err, want.err)
+			return d.failsLater(got, i, w.err, want.err)
 		default:
 			return false
 		}
@@ -338,7 +344,7 @@ func (d poolDialect) agrees(p txProgram, got, want txOutcome) bool {
 
 // failsLater reports whether a transaction has failed as it must after step i has deferred an error
 // of the given kind. plainErr is the kind of InTx's error in the plain pool.
-func failsLater(got txOutcome, i int, kind, plainErr string) bool {
+func (d poolDialect) failsLater(got txOutcome, i int, kind, plainErr string) bool {
 	if got.committed != nothingCommitted || got.err == "" {
 		return false
 	}
@@ -351,6 +357,9 @@ func failsLater(got txOutcome, i int, kind, plainErr string) bool {
 	}
 	if kind == endedSession {
 		kind = "ErrLost"
+		if got.err == unknownCommit && !got.sawTermination && d.allows(lostTermination) {
+			return true
+		}
 	}
 	return got.err == kind || got.err == plainErr || slices.Contains(ownErrors, got.err)
 }

@@ -14,6 +14,8 @@ func TestPoolByURLBehindPgBouncer(t *testing.T) {
 	d := postgresDialect
 	// A plain pool's prepared statements can outlive a transaction, which this pooler doesn't support.
 	d.omitted = []string{poolStatementStep, "prepare an insert"}
+	// If the server's error crosses a request, this pooler can drop the error or replace it with its own.
+	d.allowed = append(d.allowed, lostTermination)
 	comparePools(y, d)
 }
 
