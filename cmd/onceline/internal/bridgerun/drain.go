@@ -11,17 +11,24 @@ import (
 	"github.com/onceline/onceline/cmd/onceline/internal/cli"
 	"github.com/onceline/onceline/cmd/onceline/internal/inspect"
 	"github.com/onceline/onceline/conformance/report"
+	"github.com/onceline/onceline/internal/sleep"
 )
 
-// recountInterval is how long a drain waits for a message before it queries the backlog again.
-const recountInterval = 5 * time.Second
+const (
+	// recountInterval is the shortest wait for a message before a drain queries the backlog again.
+	recountInterval = 5 * time.Second
+	// requeueTime is how long a broker gets to requeue the messages of a closed receiver.
+	requeueTime = time.Second
+)
 
 // awaitBacklog runs the idle engine again while the broker reports messages in its group:
 // delayed retries, those that another consumer holds, or an approximate count that lags. It
 // gives up if no message arrives for --patience.
 func (m *mover) awaitBacklog(ctx context.Context) error {
 	lastArrival := time.Now()
+	interval := recountInterval
 	for first := true; ctx.Err() == nil; first = false {
+		countBegan := time.Now()
 		left := m.countBacklog(ctx)
 		if ctx.Err() != nil {
 			break
@@ -33,12 +40,17 @@ func (m *mover) awaitBacklog(ctx context.Context) error {
 		if first {
 			m.log.Printf("onceline: %v; waiting for up to %v (--patience)", left, m.f.Patience)
 		}
-		hasReceived, err := m.awaitMessage(ctx, min(recountInterval, m.f.Patience-time.Since(lastArrival)))
+
+		// A slow count may have waited behind the download of messages, which were then requeued.
+		// Allow for that download with a margin, or each round would use up one of their deliveries.
+		interval += 2 * time.Since(countBegan)
+		hasReceived, err := m.awaitMessage(ctx, min(interval, m.f.Patience-time.Since(lastArrival)))
 		if err != nil {
 			return err
 		}
 		if hasReceived {
 			lastArrival = time.Now()
+			interval = recountInterval
 		}
 	}
 	return nil
@@ -52,6 +64,12 @@ func (m *mover) countBacklog(ctx context.Context) inspect.Leftover {
 	}
 	// RabbitMQ can't count the messages in flight, but there are none without a consumer.
 	m.unsubscribe(ctx)
+	left = inspect.LeftInGroup(ctx, m.fromConn, m.f.sourceEntity())
+
+	// A quorum queue can requeue the messages after the close has been confirmed.
+	if !left.Unconfirmed() || !sleep.For(ctx, requeueTime) {
+		return left
+	}
 	return inspect.LeftInGroup(ctx, m.fromConn, m.f.sourceEntity())
 }
 
