@@ -17,7 +17,7 @@ const (
 // If the node closes a channel just as a call begins, the SDK's reader can write close-ok before
 // the call writes its request. The node would end the whole connection for that request
 // (RMQ-F-703). A [guardedChannel] can't prevent this, because it has no way to pause the reader.
-// A call whose request is dropped returns the node's reason for the close.
+// A call that waits for the response to a dropped request fails, because its channel has closed.
 //
 // The SDK serializes its writes, so the filter needs no lock.
 type lateFrameFilter struct {
