@@ -16,6 +16,7 @@ import (
 	"github.com/onceline/onceline/conformance/internal/bench"
 	"github.com/onceline/onceline/conformance/report"
 	"github.com/onceline/onceline/internal/bubbletest"
+	"github.com/onceline/onceline/internal/wiretap"
 )
 
 func TestLoadAdmitsExtraProbesOnlyWhileCalm(t *testing.T) {
@@ -159,6 +160,40 @@ func TestOverloadExcusesOnlyTimedAnswersOfAnExternalBroker(t *testing.T) {
 			}}
 			if f := runProbe(t.Context(), &target, &Instance{}, p, o)[0]; f.Verdict != want {
 				t.Errorf("%s: %s, want %s: %s", answer, f.Verdict, want, f.Reason)
+			}
+		})
+	}
+}
+
+func TestOnlyASharedRestartPreventsASecondMeasurement(t *testing.T) {
+	const claim = boundary.SettleFinal
+	for canRestart, want := range map[bool]report.Verdict{false: report.Equal, true: report.Failed} {
+		bubbletest.Run(t, func(t *testing.T) {
+			server := nowhere()
+			server.Boundary.Entries = map[boundary.Claim]boundary.Entry{claim: {Declared: boundary.Final}}
+			start := server.Start
+			server.Start = func(ctx context.Context) (*Instance, error) {
+				i, err := start(ctx)
+				i.ClientSide = &wiretap.Faults{}
+				if canRestart {
+					i.Restart = func(context.Context) error { return nil }
+				}
+				return i, err
+			}
+			o, runs := Options{Parallel: 1, Timeout: time.Minute, load: newLoadLimiter(1)}, 0
+			p := Probe{"made-up", claims(claim), NeedRestart, func(_ context.Context, b *Bench) error {
+				time.Sleep(time.Second)
+				runs++
+				if runs == 1 {
+					o.load.record(stallDelay, stallDelay)
+					return broker.ErrLeaseLost
+				}
+				b.Answer(claim, boundary.Final, "seen")
+				return nil
+			}}
+
+			if f := runServer(t.Context(), []*Target{&server}, []Probe{p}, o)[0].Findings[0]; f.Verdict != want {
+				t.Errorf("the server can restart: %t: %s after %d runs, want %s: %s", canRestart, f.Verdict, runs, want, f.Reason)
 			}
 		})
 	}

@@ -86,7 +86,7 @@ func runServer(ctx context.Context, ts []*Target, probes []Probe, o Options) []r
 					defer o.load.admit(p.Needs)()
 					c.runAndRecord(ctx, p, nil)
 				})
-			case need != 0 && c.shared.Advance == nil:
+			case c.canShare(need):
 				together[need] = append(together[need], func(m *bench.Barrier) { c.runAndRecord(ctx, p, m) })
 			default:
 				alone = append(alone, func() { c.runAndRecord(ctx, p, nil) })
@@ -162,6 +162,13 @@ func deviationsOf(t *Target) (out []report.Deviation) {
 // disturbs reports whether the probe would affect other probes on the same server.
 func (c *targetRun) disturbs(p Probe) bool {
 	return c.target.Private == nil && (p.Needs.Disturbs(c.shared) || p.Needs.Has(NeedQuiet) || c.shared.Advance != nil)
+}
+
+// canShare reports whether the server has the restart or kill that need names, and probes can share
+// it. A probe that runs without that step stays out of the barrier, so that it can be measured again.
+func (c *targetRun) canShare(need Need) bool {
+	available := need == NeedRestart && c.shared.Restart != nil || need == NeedKill && c.shared.Kill != nil
+	return available && c.shared.Advance == nil
 }
 
 // runAndRecord runs a probe and records its findings.

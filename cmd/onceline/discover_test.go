@@ -11,8 +11,8 @@ import (
 	"github.com/onceline/onceline/localstack"
 )
 
+// The test is not parallel, so that other tests can't delay an ack beyond its lease of a second.
 func TestDiscoverPrintsTheBoundaryOfARunningBroker(t *testing.T) {
-	t.Parallel()
 	e, err := localstack.StartNATS(t.Context())
 	if err != nil {
 		t.Fatal(err)

@@ -59,8 +59,9 @@ func TestVerifyWithFaultsWritesAnswersAndNoCredential(t *testing.T) {
 	}
 }
 
+// The test is not parallel: the probe's leases last a second, and the other tests of this process
+// can delay its goroutines for longer than that.
 func TestVerifyTestsFinalAcksWithoutARestartOnlyWithFaults(t *testing.T) {
-	t.Parallel()
 	e, err := localstack.StartNATS(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -70,7 +71,7 @@ func TestVerifyTestsFinalAcksWithoutARestartOnlyWithFaults(t *testing.T) {
 		stdout, stderr, code := onceline(t.Context(), "verify", "--target", e.URL(), flag, "--claim", "settle.final,txn.scope", "--json", "--out", t.TempDir())
 		r, err := report.ReadJSON(strings.NewReader(stdout))
 		if code != 0 || err != nil {
-			t.Fatalf("%s: exit %d, %v: %s", flag, code, err, stderr)
+			t.Fatalf("%s: exit %d, %v:\n%s%s", flag, code, err, stderr, stdout)
 		}
 		if c := r.Coverage[0]; c.AfterAck.Text != want || c.ReadProcessWrite.Text != "transactions are off" {
 			t.Errorf("%s: %+v", flag, c)
