@@ -99,9 +99,23 @@ func TestFactRollingRestartForgetsAckedIDs(t *testing.T) {
 			return m.DoubleAck(ctx)
 		})
 	}
-	forgotten := func(id string) bool {
+	publishAndRemove := func(id string) {
 		c.publishAgain(id)
 		takeNext()
+		again(t, "the removal", func(ctx context.Context) error {
+			info, err := c.stream.Info(ctx)
+			if err == nil && info.State.Msgs > 0 {
+				return errors.New("the acked message is still stored")
+			}
+			return err
+		})
+	}
+	forgotten := func(id string) bool {
+		publishAndRemove(id)
+		// A follower applies the removal only when a later entry or heartbeat arrives. If it
+		// stopped before that, it would read the ID from its store again.
+		publishAndRemove("after-" + id)
+		leader()
 		restarted := map[string]bool{}
 		for n := range 3 {
 			if err := e.StopNode(t.Context(), n); err != nil {
