@@ -198,3 +198,58 @@ func TestOnlyASharedRestartPreventsASecondMeasurement(t *testing.T) {
 		})
 	}
 }
+
+func TestStallDoesNotExplainARedeliveryAfterAConfirmedAck(t *testing.T) {
+	for _, c := range []struct {
+		claim    boundary.Claim
+		declared boundary.Answer
+		runs     int
+		want     report.Verdict
+	}{
+		{boundary.SettleFinal, boundary.Final, 1, report.Weaker},
+		{boundary.SettleDurable, boundary.Final, 1, report.Weaker},
+		{boundary.DeliverRedeliverAfterAck, boundary.Final, 1, report.Weaker},
+		{boundary.DeliverSlow, boundary.Once, 2, report.Failed}, // a lease expired before the ack
+	} {
+		bubbletest.Run(t, func(t *testing.T) {
+			target := Target{Kind: report.KindLocal, Boundary: boundary.Boundary{Entries: map[boundary.Claim]boundary.Entry{c.claim: {Declared: c.declared}}}}
+			o, runs := Options{Timeout: time.Minute, ExcuseOverload: true, load: newLoadLimiter(1)}, 0
+			p := Probe{"made-up", claims(c.claim), 0, func(_ context.Context, b *Bench) error {
+				time.Sleep(time.Second)
+				runs++
+				o.load.record(stallDelay, stallDelay)
+				b.Answer(c.claim, boundary.Redelivered, "seen")
+				return nil
+			}}
+
+			if f := runProbe(t.Context(), &target, &Instance{}, p, o)[0]; f.Verdict != c.want || runs != c.runs {
+				t.Errorf("%s: %s after %d runs, want %s after %d: %s", c.claim, f.Verdict, runs, c.want, c.runs, f.Reason)
+			}
+		})
+	}
+}
+
+func TestIncompleteSecondMeasurementKeepsItsLossAndItsError(t *testing.T) {
+	const effect, when = boundary.EffectCrashAfterEffect, boundary.DeliverRedeliverCrash
+	target := Target{Boundary: boundary.Boundary{Entries: map[boundary.Claim]boundary.Entry{
+		effect: {Declared: boundary.Twice}, when: {Declared: boundary.AtOnce}}}}
+	runs := 0
+	p := Probe{"made-up", claims(effect, when), 0, func(_ context.Context, b *Bench) error {
+		runs++
+		if runs == 1 {
+			b.Answer(effect, boundary.Twice, "seen")
+			b.Answer(when, boundary.Late, "seen")
+			return nil
+		}
+		b.Answer(effect, boundary.Lost, "seen")
+		return errors.New("the connection ended")
+	}}
+
+	fs := runProbe(t.Context(), &target, &Instance{}, p, Options{Timeout: time.Minute})
+	if f := fs[0]; f.Observed != string(boundary.Lost) {
+		t.Errorf("%s is %q, although the second measurement lost a message", f.Claim, f.Observed)
+	}
+	if f := fs[1]; f.Observed != string(boundary.Late) || !strings.Contains(strings.Join(f.Evidence.Notes, "\n"), "the connection ended") {
+		t.Errorf("%s is %q with the notes %q, want the first answer and the second measurement's error", f.Claim, f.Observed, f.Evidence.Notes)
+	}
+}

@@ -163,24 +163,33 @@ func runProbe(ctx context.Context, t *Target, shared *Instance, p Probe, o Optio
 	return result
 }
 
-// mergeSecondRun returns the findings of a probe's second run, each with a note about the first
-// run. If the second run failed to answer a claim that the first run answered, it returns the
-// findings of the first run instead.
+// mergeSecondRun returns the findings of a probe's second run. If only the first run answered a
+// claim, that claim keeps its first finding. Each finding gets a note about the other run.
 func mergeSecondRun(first, second []report.Finding) []report.Finding {
-	for i, f := range first {
-		s := &second[i]
-		if f.Observed != "" && s.Observed == "" {
-			return first
+	merged := make([]report.Finding, len(first))
+	for i := range first {
+		kept, other := second[i], first[i]
+		otherRun := "first"
+		if other.Observed != "" && kept.Observed == "" {
+			kept, other = other, kept
+			otherRun = "second"
 		}
-		s.Seconds += f.Seconds
-		s.Evidence.Notes = append(slices.Clone(s.Evidence.Notes), fmt.Sprintf("measured twice; the first answer was %s: %s", cmp.Or(f.Observed, string(f.Verdict)), f.Reason))
+
+		note := fmt.Sprintf("measured twice; the %s answer was %s: %s", otherRun, cmp.Or(other.Observed, string(other.Verdict)), other.Reason)
+		kept.Evidence.Notes = append(slices.Clone(kept.Evidence.Notes), note)
+		kept.Seconds += other.Seconds
+		merged[i] = kept
 	}
-	return second
+	return merged
 }
 
 // lossesAndDuplicates are the answers that state that a message was lost or stored twice.
 var lossesAndDuplicates = []boundary.Answer{boundary.Lost, boundary.Twice, boundary.Duplicates,
 	"batch-lost", "lost-in-silence", "lost-unforeseen", "dropped", "claimed-stored", "in-part", "stored-again", "both-stored"}
+
+// confirmedAckClaims are the claims whose answer Redelivered states a duplicate after a confirmed
+// ack. In other claims, an expired lease can cause that answer.
+var confirmedAckClaims = []boundary.Claim{boundary.SettleFinal, boundary.SettleDurable, boundary.DeliverRedeliverAfterAck}
 
 // timedAnswers are the answers that a probe derives from a duration or from waiting in vain. Only
 // these are excused on a broker outside this process, which the process's stalls don't affect.
@@ -199,6 +208,8 @@ func timingMayExplain(fs []report.Finding, m *Mutant) (unexpected bool) {
 			unexpected = a != m.Answer
 		case !f.Verdict.Fails():
 		case slices.Contains(lossesAndDuplicates, a):
+			return false
+		case a == boundary.Redelivered && slices.Contains(confirmedAckClaims, boundary.Claim(f.Claim)):
 			return false
 		case f.Claim == string(boundary.DeliverContract) && a == boundary.Wrong:
 			return false // its rules allow for delays, and a second random run may miss the bug

@@ -25,6 +25,7 @@ type quirks struct {
 	key      string
 	lease    time.Duration // default 1 s
 	network  func(conformance.Network) error
+	restart  func(context.Context) error
 	ensure   func(*broker.Entity) error
 	publish  func(context.Context, driver.Publisher, []broker.Message, []broker.Receipt) // also hides the size limit
 	receive  func(context.Context, broker.Receiver, int) ([]broker.Delivery, error)
@@ -38,7 +39,7 @@ func (q quirks) test(t *testing.T, claim boundary.Claim, options ...memory.Optio
 	bubbletest.Run(t, func(t *testing.T) {
 		m := memory.New(options...)
 		defer m.Close()
-		i := &conformance.Instance{Network: q.network}
+		i := &conformance.Instance{Network: q.network, Restart: q.restart}
 		i.Open = func(context.Context) (broker.Conn, error) {
 			if q.publish == nil {
 				return quirkyConn{m.Conn(), &q}, nil

@@ -1,6 +1,7 @@
 package settle
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,6 +34,9 @@ var finalProbe = bench.Probe{
 // settle.final tests a single ack. deliver.redeliver.after-confirmed-ack also tests a batch of
 // acks, the ack of a redelivery, and an ack after an Extend. Finally it tests acks right before
 // a disconnect and right before a restart, which leave the broker little time to persist them.
+//
+// A redelivery counts in every step. If the message was settled only after its lease had ended, the
+// broker may already have sent it again, so the probe fails with a timeout instead.
 func probeFinal(ctx context.Context, b *bench.Bench) error {
 	e, err := b.Setup(ctx, nil)
 	if err != nil {
@@ -55,7 +59,10 @@ func probeFinal(ctx context.Context, b *bench.Bench) error {
 		}
 		return fmt.Errorf("ack %q: %s: %w", d.ID, o.State, o.Err)
 	}
-	f := &finalAckTracker{b: b, alone: m.ID, acked: map[string]string{m.ID: "acked alone"}}
+	f := &finalAckTracker{b: b, alone: m.ID, acked: map[string]string{m.ID: "acked alone"}, again: map[string]string{}, late: map[string]bool{}}
+	f.recordIfLate(&d)
+	defer f.answerRedelivered() // even if a later step fails
+
 	if err := f.ackInEveryWay(ctx, e); err != nil {
 		return err
 	}
@@ -76,8 +83,7 @@ func probeFinal(ctx context.Context, b *bench.Bench) error {
 		return err
 	}
 	if b.Instance.Restart == nil {
-		f.answer(fmt.Sprintf("in three leases of %s, to a new connection; a restart of the broker was not tested", lease))
-		return nil
+		return f.answerFinal(fmt.Sprintf("in three leases of %s, to a new connection; a restart of the broker was not tested", lease))
 	}
 
 	if err := b.Others(ctx); err != nil {
@@ -101,8 +107,7 @@ func probeFinal(ctx context.Context, b *bench.Bench) error {
 			return err
 		}
 	}
-	f.answer(fmt.Sprintf("in three leases of %s, to a new connection, %s", lease, restarted))
-	return nil
+	return f.answerFinal(fmt.Sprintf("in three leases of %s, to a new connection, %s", lease, restarted))
 }
 
 // finalAckTracker records, for probeFinal, the messages whose acks were confirmed and which of them
@@ -112,10 +117,36 @@ type finalAckTracker struct {
 	alone string            // the ID of the singly acked message, which decides settle.final
 	acked map[string]string // by ID, a description of how the message was acked
 	again map[string]string // by ID, the event after which the message was redelivered
+	late  map[string]bool   // the IDs with a settle that returned after the lease had ended
+
+	lateErr error // set if a message in late was redelivered
+}
+
+// recordIfLate records whether d's lease has ended. Call it when a settle of d has returned.
+func (f *finalAckTracker) recordIfLate(d *broker.Delivery) {
+	if bench.LeaseEnded(f.b, d) {
+		f.late[d.ID] = true
+	}
+}
+
+// recordDelivery records the first redelivery of an acked message. after names the preceding event.
+func (f *finalAckTracker) recordDelivery(id, after string) {
+	if f.acked[id] == "" || f.again[id] != "" {
+		return
+	}
+	if f.late[id] {
+		f.lateErr = bench.Timeoutf("%q was redelivered, but its lease had ended before its settle returned", id)
+		return
+	}
+	f.again[id] = after
 }
 
 // ack acks all of ds in one call, and repeats it until the Pending acks are Confirmed.
 func (f *finalAckTracker) ack(ctx context.Context, r broker.Receiver, how string, ds ...broker.Delivery) error {
+	for i := range ds {
+		f.recordDelivery(ds[i].ID, "its ack")
+	}
+
 	for try := 0; ; try++ {
 		s := make([]broker.Settlement, len(ds))
 		for i := range ds {
@@ -127,7 +158,8 @@ func (f *finalAckTracker) ack(ctx context.Context, r broker.Receiver, how string
 			f.b.RecordOutcome(ds[i].ID, broker.Ack, s[i].Outcome)
 			switch o := s[i].Outcome; {
 			case o.State == broker.Confirmed:
-				f.acked[ds[i].ID] = how
+				f.acked[ds[i].ID] = cmp.Or(f.acked[ds[i].ID], how)
+				f.recordIfLate(&ds[i])
 			case o.State == broker.Pending && try < 3:
 				open++
 			default:
@@ -165,9 +197,11 @@ func (f *finalAckTracker) ackInEveryWay(ctx context.Context, e bench.Endpoints) 
 	if err != nil {
 		return err
 	}
+	f.recordDelivery(d.ID, "its ack")
 	if err := b.MustNack(ctx, e.Rcv, &d); err != nil {
 		return err
 	}
+	f.recordIfLate(&d)
 	if d, err = b.MustReceive(ctx, e.Rcv); err != nil {
 		return err
 	}
@@ -196,33 +230,35 @@ func (f *finalAckTracker) ackNewMessage(ctx context.Context, e bench.Endpoints, 
 // recordRedeliveries drains the subscription, and records each redelivery of an acked message.
 func (f *finalAckTracker) recordRedeliveries(ctx context.Context, e bench.Endpoints, after string) error {
 	copies, err := f.b.Copies(ctx, e.Pub, e.Rcv)
-	if err != nil {
-		return err
-	}
 	for id := range copies {
-		if _, ok := f.acked[id]; !ok {
-			continue
-		}
-		if f.again == nil {
-			f.again = map[string]string{}
-		}
-		if f.again[id] == "" {
-			f.again[id] = after
-		}
+		f.recordDelivery(id, after)
 	}
-	return nil
+	return err
 }
 
-func (f *finalAckTracker) answer(looked string) {
-	if after := f.again[f.alone]; after != "" {
-		f.b.Answer(boundary.SettleFinal, boundary.Redelivered, "was redelivered after %s", after)
-	} else {
+// answerFinal answers the claims whose messages were not redelivered.
+func (f *finalAckTracker) answerFinal(looked string) error {
+	if f.lateErr != nil {
+		return f.lateErr
+	}
+	if f.again[f.alone] == "" {
 		f.b.Answer(boundary.SettleFinal, boundary.Final, "not redelivered: %s", looked)
 	}
 	if len(f.again) == 0 {
 		f.b.Answer(boundary.DeliverRedeliverAfterAck, boundary.Final, "%s, none redelivered: %s", bench.FormatCount(len(f.acked), "message", "messages"), looked)
+	}
+	return nil
+}
+
+// answerRedelivered answers the claims whose messages were redelivered.
+func (f *finalAckTracker) answerRedelivered() {
+	if len(f.again) == 0 {
 		return
 	}
+	if after := f.again[f.alone]; after != "" {
+		f.b.Answer(boundary.SettleFinal, boundary.Redelivered, "was redelivered after %s", after)
+	}
+
 	var redelivered []string
 	for id, after := range f.again {
 		redelivered = append(redelivered, fmt.Sprintf("%q, %s, after %s", id, f.acked[id], after))
