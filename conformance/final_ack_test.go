@@ -95,3 +95,53 @@ func TestRedeliveryAfterALateSettleIsNoAnswer(t *testing.T) {
 		}
 	}
 }
+
+// dropAck returns an adapter that behaves as if the confirmed ack of a message was never sent. It
+// redelivers the message when its lease ends, even if the receiver has closed.
+func dropAck(id string) quirks {
+	var dropped *broker.Delivery
+	redelivered := false
+	return quirks{
+		restart: restartNothing,
+		settle: func(ctx context.Context, r broker.Receiver, ss []broker.Settlement) error {
+			if d := *ss[0].Delivery; d.ID == id && dropped == nil {
+				dropped = &d
+			}
+			return r.Settle(ctx, ss)
+		},
+		receive: func(ctx context.Context, r broker.Receiver, n int) ([]broker.Delivery, error) {
+			if dropped == nil || redelivered || time.Now().Before(dropped.Lease) {
+				return r.Receive(ctx, n)
+			}
+			redelivered = true
+			return []broker.Delivery{*dropped}, nil
+		},
+	}
+}
+
+func TestDroppedAckBeforeADisconnectOrRestartIsFound(t *testing.T) {
+	for id, want := range map[string]string{"m9": "before its connection ended, after a reconnect", "m11": "before the broker was restarted"} {
+		q := dropAck(id)
+		q.lease = 30 * time.Second // longer than a drain
+		if f := q.test(t, boundary.DeliverRedeliverAfterAck); f.Observed != string(boundary.Redelivered) || !strings.Contains(f.Reason, want) {
+			t.Errorf("%s: the answer is %q: %s", id, f.Observed, f.Reason)
+		}
+	}
+}
+
+func TestRedeliveryCountsIfItsOwnAckFails(t *testing.T) {
+	q := dropAck("m1")
+	settle := q.settle
+	q.settle = func(ctx context.Context, r broker.Receiver, ss []broker.Settlement) error {
+		if time.Now().After(ss[0].Delivery.Lease) {
+			ss[0].Outcome = broker.Outcome{State: broker.LeaseLost, Err: broker.ErrLeaseLost}
+			return broker.ErrLeaseLost
+		}
+		return settle(ctx, r, ss)
+	}
+	q.want(t, boundary.SettleFinal, boundary.Redelivered)
+}
+
+func TestFinalAcksAreTestedIfThreeLeasesFitTheTimeout(t *testing.T) {
+	quirks{restart: restartNothing, lease: 19 * time.Second, timeout: time.Minute}.want(t, boundary.SettleFinal, boundary.Final)
+}

@@ -24,6 +24,7 @@ type quirks struct {
 	noInject bool
 	key      string
 	lease    time.Duration // default 1 s
+	timeout  time.Duration // default 1 h
 	network  func(conformance.Network) error
 	restart  func(context.Context) error
 	ensure   func(*broker.Entity) error
@@ -62,7 +63,7 @@ func (q quirks) test(t *testing.T, claim boundary.Claim, options ...memory.Optio
 		target := conformance.Target{Name: "unusual", Key: q.key, Lease: cmp.Or(q.lease, time.Second), WishLease: true, Deviations: q.deviations,
 			Start: func(context.Context) (*conformance.Instance, error) { return i, nil }}
 
-		r, err := conformance.Run(t.Context(), target, conformance.Options{Claims: []string{string(claim)}, Timeout: time.Hour})
+		r, err := conformance.Run(t.Context(), target, conformance.Options{Claims: []string{string(claim)}, Timeout: cmp.Or(q.timeout, time.Hour)})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -66,9 +66,7 @@ func (b *Bench) Drain(ctx context.Context, p broker.Publisher, r broker.Receiver
 		// Wait longer on a busy machine.
 		slowest = max(slowest, time.Since(asked))
 		after = min(max(after, 2*slowest), b.Patience()/2)
-		if err := b.MustAckAll(ctx, r, ds); err != nil {
-			return err
-		}
+		ackErr := b.MustAckAll(ctx, r, ds) // the deliveries count even if their acks fail
 		for i := range ds {
 			if !seen[ds[i].ID] { // a slow broker that makes progress gets more time
 				seen[ds[i].ID], deadline = true, time.Now().Add(limit)
@@ -81,6 +79,9 @@ func (b *Bench) Drain(ctx context.Context, p broker.Publisher, r broker.Receiver
 			if !attempts.Redelivered(&ds[i]) {
 				each(&ds[i])
 			}
+		}
+		if ackErr != nil {
+			return ackErr
 		}
 	}
 	if !sentinelArrived {

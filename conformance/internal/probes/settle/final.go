@@ -79,7 +79,7 @@ func probeFinal(ctx context.Context, b *bench.Bench) error {
 	if e, err = b.Reopen(ctx, e); err != nil {
 		return err
 	}
-	if err := f.recordRedeliveries(ctx, e, "a reconnect"); err != nil {
+	if err := f.recordAfterLease(ctx, e, "a reconnect"); err != nil {
 		return err
 	}
 	if b.Instance.Restart == nil {
@@ -103,7 +103,7 @@ func probeFinal(ctx context.Context, b *bench.Bench) error {
 	case err != nil:
 		return err
 	default:
-		if err := f.recordRedeliveries(ctx, e, "a restart of the broker"); err != nil {
+		if err := f.recordAfterLease(ctx, e, "a restart of the broker"); err != nil {
 			return err
 		}
 	}
@@ -234,6 +234,17 @@ func (f *finalAckTracker) recordRedeliveries(ctx context.Context, e bench.Endpoi
 		f.recordDelivery(id, after)
 	}
 	return err
+}
+
+// recordAfterLease is like recordRedeliveries, but first lets the newest message's lease end. A
+// broker that has lost the ack may keep the message leased until then.
+func (f *finalAckTracker) recordAfterLease(ctx context.Context, e bench.Endpoints, after string) error {
+	if lease := f.b.Target.Lease; lease > 0 {
+		if err := f.b.Wait(ctx, lease+bench.Slack(lease)); err != nil {
+			return err
+		}
+	}
+	return f.recordRedeliveries(ctx, e, after)
 }
 
 // answerFinal answers the claims whose messages were not redelivered.
