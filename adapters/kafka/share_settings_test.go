@@ -40,6 +40,8 @@ func TestRunningShareReceiverFollowsItsSettings(t *testing.T) {
 
 		lookups := k.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.DescribeConfigs}, Observe: true, Count: -1})
 		at.TryReceive(t, r, 1, 30*time.Second)
+		// Let the last fetch end. It would release the message, and a redelivery causes a lookup.
+		time.Sleep(time.Second)
 		at.Publish(t, p, at.Message("healthy"))
 		d := at.ReceiveOne(t, r)
 		if lease := time.Until(d.Lease); lease > 15*time.Second || lookups.Hits() > 0 {
