@@ -166,12 +166,13 @@ func (r *receiver) openChannel(ctx context.Context) (*channel, error) {
 	return c, nil
 }
 
-// ensureChannel returns an open channel for Receive. If it must open one, it
-// also starts the standing consumer, which takes several round trips. If ctx
-// ends first, a goroutine takes over r.token and finishes the work, so that
-// short calls still make progress. passed is true in that case.
+// ensureChannel returns an open channel for Receive, with the standing consumer
+// if the receiver needs one. That can take several round trips. If ctx ends
+// first, a goroutine takes over r.token and finishes the work, so that short
+// calls still make progress and requeue nothing. passed is true in that case.
 func (r *receiver) ensureChannel(ctx context.Context) (c *channel, passed bool, err error) {
-	if c := r.cur; c != nil && c.alive() {
+	needsConsumer := r.prefetch() > 0 && r.standing == nil
+	if c := r.cur; c != nil && c.alive() && !needsConsumer {
 		return c, false, nil
 	}
 	type renewal struct {

@@ -216,3 +216,30 @@ func TestShortCallsWearNothingOut(t *testing.T) {
 		at.Receive(t, at.OpenReceiver(t, c, e.Subscription), 2)
 	})
 }
+
+// The first Receive ends while its standing consumer starts.
+func TestShortFirstReceiveUsesNoAttempt(t *testing.T) {
+	for name, c := range map[string]struct {
+		ordered bool
+		window  int
+	}{
+		"ordered":      {ordered: true},
+		"fixed window": {window: 4},
+	} {
+		t.Run(name, func(t *testing.T) {
+			distant(t, func(t *testing.T, _ *host, conn broker.Conn, _ broker.Publisher) {
+				e := broker.Entity{Topic: "invoices", Group: "billing", Ordered: c.ordered}
+				at.Ensure(t, conn, e)
+				at.Publish(t, at.OpenPublisher(t, conn, e.Topic), at.Message("m"))
+				r := at.Subscribe(t, conn, e)
+
+				if ds := at.TryReceive(t, r, 1, at.RoundTrip/2); len(ds) > 0 {
+					t.Fatal("a message arrived within less than a round trip")
+				}
+				if d := at.ReceiveOne(t, r); d.Attempt.Number != 1 {
+					t.Errorf("the message arrived at attempt %d", d.Attempt.Number)
+				}
+			}, config.Window(c.window))
+		})
+	}
+}
