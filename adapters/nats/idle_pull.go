@@ -1,6 +1,7 @@
 package nats
 
 import (
+	"sync"
 	"time"
 
 	natsgo "github.com/nats-io/nats.go"
@@ -8,8 +9,39 @@ import (
 
 // maxGrace is how long the receiver keeps the buffered messages of a finished
 // pull if the caller is likely to call Receive again. After that, it nacks
-// them.
+// them. The period restarts after each call that callerActivity records.
 const maxGrace = 200 * time.Millisecond
+
+// callerActivity records when the caller last waited for a settle, or for the pull of another
+// partition. On a slow link, either takes longer than maxGrace.
+type callerActivity struct {
+	mu      sync.Mutex
+	running int
+	endedAt time.Time
+}
+
+func (a *callerActivity) begin() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.running++
+}
+
+func (a *callerActivity) end() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.running--
+	a.endedAt = time.Now()
+}
+
+// idleTime returns how long no call has been running.
+func (a *callerActivity) idleTime() time.Duration {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.running > 0 {
+		return 0
+	}
+	return time.Since(a.endedAt)
+}
 
 // idlePull watches a pull request that is still open while no Receive is
 // running. That happens if Receive was cancelled or timed out, or if the server
@@ -73,7 +105,7 @@ func (m *idlePull) timeLeft() time.Duration {
 }
 
 // bufferIdlePull buffers the messages that arrive for the pull. It releases them once the pull
-// has ended and the duration keep has passed.
+// has ended and the duration keep has passed without a call.
 func (r *receiver) bufferIdlePull(m *idlePull, keep time.Duration) {
 	p, closing := m.p, r.closing
 	timer := time.NewTimer(r.untilOverdue(p))
@@ -99,6 +131,10 @@ func (r *receiver) bufferIdlePull(m *idlePull, keep time.Duration) {
 				timer.Reset(messageGap)
 				continue
 			}
+			if left := r.graceLeft(p, keep); p.want == 0 && left > 0 {
+				timer.Reset(left)
+				continue
+			}
 			keep = 0
 			if p.want > 0 { // the server never replied
 				r.releaseBuffered(p)
@@ -117,6 +153,13 @@ func (r *receiver) bufferIdlePull(m *idlePull, keep time.Duration) {
 			return
 		}
 	}
+}
+
+// graceLeft returns the rest of the grace period that the caller's last call started. The period
+// ends after half of the lease at the latest, so that the caller has time to handle p's messages.
+func (r *receiver) graceLeft(p *pull, grace time.Duration) time.Duration {
+	halfLease := p.sentAt.Add(r.settings.Load().lease / 2)
+	return min(grace-r.caller.idleTime(), time.Until(halfLease))
 }
 
 // bufferMessage buffers a message, or records a status that ends the pull. It

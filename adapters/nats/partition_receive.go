@@ -47,7 +47,7 @@ func newPartitioned(first *receiver, n int) *partitionedReceiver {
 		if i > 0 {
 			r = first.c.newReceiver(first.Monitor, first.stream, partitionConsumer(first.consumer, i), first.stated)
 			r.rtt, r.source = first.rtt, first.source
-			r.drops = first.drops
+			r.drops, r.caller = first.drops, first.caller
 			r.settings.Store(first.settings.Load())
 			r.watchDenials()
 		}
@@ -127,10 +127,16 @@ func (p *partition) finishPull(ctx context.Context, out *driver.Batch) error {
 // Receive pulls from the ready partitions until it gets a message. The argument
 // most limits how many partitions it pulls from at a time.
 func (p *partitionedReceiver) Receive(ctx context.Context, most int, out *driver.Batch) error {
+	p.caller.begin()
+	defer p.caller.end()
+
 	for len(p.left) > 0 && out.Len() < most {
 		if r := p.left[0]; r.resumePull() {
 			if err := r.Receive(ctx, 1, out); err != nil {
 				return err
+			}
+			if ctx.Err() != nil {
+				break // the pull may still be open: with messages in out, Receive returns no error
 			}
 		}
 		p.left = p.left[1:]

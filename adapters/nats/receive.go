@@ -71,7 +71,8 @@ type receiver struct {
 
 	unsettled unsettled
 	ackLimit  ackLimit
-	drops     *dropWatch // shared by the receivers of a subscription's partitions
+	drops     *dropWatch      // shared by the receivers of a subscription's partitions
+	caller    *callerActivity // shared like drops
 	// freed is signalled when a settle allows the partition to deliver its next
 	// message. It is nil without partitions.
 	freed chan struct{}
@@ -166,6 +167,7 @@ func (c *conn) newReceiver(m *driver.Monitor, stream, consumer string, stated br
 	r.ackLimit.quietSince = time.Now()
 	r.refresh.checkedAt = time.Now()
 	r.drops = &dropWatch{r: r}
+	r.caller = new(callerActivity)
 	r.link, r.source = c.link.Load(), r.name()
 	return r
 }

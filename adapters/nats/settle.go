@@ -64,6 +64,9 @@ func (r *receiver) Settle(ctx context.Context, ops []driver.Op) {
 		return
 	}
 	defer r.settles.Done()
+	r.caller.begin()
+	defer r.caller.end()
+
 	l := r.c.link.Load()
 	switch {
 	case ctx.Err() != nil:

@@ -10,6 +10,6 @@ type Slowness struct {
 	// therefore neither reordered nor pipelined.
 	Delay time.Duration
 	// BytesPerSecond limits the bandwidth of each connection, in each direction. Zero means
-	// no limit.
+	// no limit. A chunk arrives all at once, so the connection is silent while a large one is in transit.
 	BytesPerSecond int
 }

@@ -1,0 +1,98 @@
+package nats
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	at "github.com/onceline/onceline/adapters/internal/adaptertest"
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/bubbletest"
+	"github.com/onceline/onceline/localstack/fault"
+	"github.com/onceline/onceline/localstack/memnet"
+)
+
+// Messages arrive for a Receive that has timed out, while its caller settles an earlier delivery.
+// Each settle takes longer than maxGrace.
+func TestLateMessagesWaitForACallerThatSettles(t *testing.T) {
+	const lease, late = 20 * time.Second, 3
+	for name, c := range map[string]struct {
+		settling, pause time.Duration // the total time, and the pause after each settle
+		attempt         int
+	}{
+		"kept during settles":         {settling: 2 * time.Second, attempt: 1},
+		"kept between settles":        {settling: 2 * time.Second, pause: maxGrace * 3 / 4, attempt: 1},
+		"released after the last one": {settling: time.Second, pause: 2 * time.Second, attempt: 2},
+		"released after half a lease": {settling: lease * 6 / 10, attempt: 2},
+	} {
+		for _, partitions := range []int{0, 32} {
+			t.Run(fmt.Sprintf("%s, %d partitions", name, partitions), func(t *testing.T) {
+				bubbletest.Run(t, func(t *testing.T) {
+					network := new(memnet.Network)
+					server := virtualServer(t, network)
+					conn := dialTo(t, server.URL(), Dialer(network.DialContext))
+					e := broker.Entity{Topic: "orders", Group: "billing", Lease: lease, Ordered: partitions > 0, Partitions: partitions}
+					at.Ensure(t, conn, e)
+					r := at.Subscribe(t, conn, e)
+					at.Publish(t, at.OpenPublisher(t, conn, e.Topic), at.Backlog(1+late, 1+late)...)
+					held := at.ReceiveOne(t, r)
+					time.Sleep(time.Second) // until the partitions are ready
+
+					server.Slow(fault.Slowness{Delay: maxGrace})
+					began := time.Now()
+					if ds := at.TryReceive(t, r, late, maxGrace/2); len(ds) > 0 {
+						t.Fatalf("%d messages arrived within less than a round trip", len(ds))
+					}
+					for time.Since(began) < c.settling {
+						at.WantStates(t, at.Settle(t, r, broker.Extend, *held), broker.Confirmed)
+						time.Sleep(c.pause)
+					}
+
+					server.Slow(fault.Slowness{})
+					for _, d := range at.Receive(t, r, late) {
+						if took := time.Since(began); d.Attempt.Number != c.attempt || took >= lease {
+							t.Errorf("%q arrived at attempt %d after %v, want attempt %d within the lease", d.ID, d.Attempt.Number, took, c.attempt)
+						}
+					}
+				})
+			})
+		}
+	}
+}
+
+// A Receive can time out in the middle of a download. With partitions, the next one can wait for one
+// partition's message while another's has already arrived.
+func TestShortReceivesOnASlowLinkUseNoAttempts(t *testing.T) {
+	for _, partitions := range []int{0, 32} {
+		t.Run(fmt.Sprint(partitions, " partitions"), func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				network := new(memnet.Network)
+				server := virtualServer(t, network)
+				conn := dialTo(t, server.URL(), Dialer(network.DialContext))
+				e := broker.Entity{Topic: "orders", Group: "billing", Ordered: partitions > 0, Partitions: partitions}
+				at.Ensure(t, conn, e)
+				r := at.Subscribe(t, conn, e)
+				ms := at.Backlog(200, 8)
+				for i := range ms {
+					ms[i].Body = make([]byte, 4000)
+				}
+				at.Publish(t, at.OpenPublisher(t, conn, e.Topic), ms...)
+
+				server.Slow(fault.Slowness{Delay: 150 * time.Millisecond, BytesPerSecond: 50_000})
+				for calls, received := 0, 0; received < len(ms); calls++ {
+					if calls > 20*len(ms) {
+						t.Fatalf("only %d messages arrived", received)
+					}
+					timeout := time.Duration(1+calls%7) * 75 * time.Millisecond
+					for _, d := range at.TryReceive(t, r, 4, timeout) {
+						if d.Attempt.Number != 1 {
+							t.Fatalf("%q arrived at attempt %d", d.ID, d.Attempt.Number)
+						}
+						at.Ack(t, d)
+						received++
+					}
+				}
+			})
+		})
+	}
+}
