@@ -37,7 +37,9 @@ type partitionedReceiver struct {
 	*receiver
 	all   []*receiver
 	ready chan *partition // has capacity for every partition
-	left  []*receiver     // receivers whose pulls the last direct Receive may have left open
+
+	leftMu sync.Mutex
+	left   []*receiver // receivers whose pulls a direct Receive may have left open
 }
 
 func newPartitioned(first *receiver, n int) *partitionedReceiver {
@@ -71,16 +73,66 @@ func (p *partitionedReceiver) PullLimits() driver.PullLimits {
 // It waits for the end of a pull even if ctx ends. A pull that was left open
 // would receive and release a nacked message, which uses up a delivery attempt.
 func (p *partitionedReceiver) Pull(ctx context.Context, _ int, out *driver.Batch) error {
+	lingering, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(maxExpiry+min(2*p.rtt, maxMargin), cancel) })()
+	if r := p.resumeLeft(); r != nil {
+		return r.Receive(lingering, 1, out)
+	}
+
 	timer := time.NewTimer(maxExpiry)
 	defer timer.Stop()
 	part, err := p.nextReady(ctx, timer.C)
 	if part == nil {
 		return err
 	}
-	lingering, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	defer cancel()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(maxExpiry+min(2*p.rtt, maxMargin), cancel) })()
 	return part.finishPull(lingering, out)
+}
+
+// addLeft records receivers whose pulls may still be open.
+func (p *partitionedReceiver) addLeft(rs ...*receiver) {
+	p.leftMu.Lock()
+	defer p.leftMu.Unlock()
+	p.left = append(p.left, rs...)
+}
+
+// resumeLeft removes and returns the next receiver of p.left that has an open pull, or returns nil.
+// The caller must call its Receive next.
+func (p *partitionedReceiver) resumeLeft() *receiver {
+	for {
+		p.leftMu.Lock()
+		if len(p.left) == 0 {
+			p.leftMu.Unlock()
+			return nil
+		}
+		r := p.left[0]
+		p.left = p.left[1:]
+		p.leftMu.Unlock()
+
+		if r.resumePull() {
+			return r
+		}
+	}
+}
+
+// collectLeft collects the messages of the pulls that earlier calls left open.
+func (p *partitionedReceiver) collectLeft(ctx context.Context, most int, out *driver.Batch) error {
+	var interrupted []*receiver
+	defer func() { p.addLeft(interrupted...) }()
+	for out.Len() < most {
+		r := p.resumeLeft()
+		if r == nil {
+			break
+		}
+		err := r.Receive(ctx, 1, out)
+		if ctx.Err() != nil { // err is nil if out has messages
+			interrupted = append(interrupted, r)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // nextReady returns the partition that has been ready longest. The caller must
@@ -130,16 +182,8 @@ func (p *partitionedReceiver) Receive(ctx context.Context, most int, out *driver
 	p.caller.begin()
 	defer p.caller.end()
 
-	for len(p.left) > 0 && out.Len() < most {
-		if r := p.left[0]; r.resumePull() {
-			if err := r.Receive(ctx, 1, out); err != nil {
-				return err
-			}
-			if ctx.Err() != nil {
-				break // the pull may still be open: with messages in out, Receive returns no error
-			}
-		}
-		p.left = p.left[1:]
+	if err := p.collectLeft(ctx, most, out); err != nil {
+		return err
 	}
 	for out.Len() == 0 {
 		if err := p.pullReady(ctx, min(most, len(p.all)), out); err != nil && out.Len() == 0 {
@@ -170,7 +214,7 @@ func (p *partitionedReceiver) pullReady(ctx context.Context, n int, out *driver.
 	for _, part := range round {
 		err = cmp.Or(err, part.finishPull(ctx, out))
 		if ctx.Err() != nil {
-			p.left = append(p.left, part.receiver)
+			p.addLeft(part.receiver)
 		}
 	}
 	return err

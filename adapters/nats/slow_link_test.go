@@ -1,6 +1,7 @@
 package nats
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -10,12 +11,27 @@ import (
 	"github.com/onceline/onceline/internal/bubbletest"
 	"github.com/onceline/onceline/localstack/fault"
 	"github.com/onceline/onceline/localstack/memnet"
+	localnats "github.com/onceline/onceline/localstack/nats"
 )
+
+const slowLinkLease = 30 * time.Second
+
+// subscribeToBacklog starts a server in virtual time, and publishes ms to a new group.
+func subscribeToBacklog(t *testing.T, partitions int, ms []broker.Message) (*localnats.Emulator, broker.Receiver) {
+	network := new(memnet.Network)
+	server := virtualServer(t, network)
+	conn := dialTo(t, server.URL(), Dialer(network.DialContext))
+	e := broker.Entity{Topic: "orders", Group: "billing", Lease: slowLinkLease, Ordered: partitions > 0, Partitions: partitions}
+	at.Ensure(t, conn, e)
+	r := at.Subscribe(t, conn, e)
+	at.Publish(t, at.OpenPublisher(t, conn, e.Topic), ms...)
+	return server, r
+}
 
 // Messages arrive for a Receive that has timed out, while its caller settles an earlier delivery.
 // Each settle takes longer than maxGrace.
 func TestLateMessagesWaitForACallerThatSettles(t *testing.T) {
-	const lease, late = 20 * time.Second, 3
+	const late = 3
 	for name, c := range map[string]struct {
 		settling, pause time.Duration // the total time, and the pause after each settle
 		attempt         int
@@ -23,18 +39,12 @@ func TestLateMessagesWaitForACallerThatSettles(t *testing.T) {
 		"kept during settles":         {settling: 2 * time.Second, attempt: 1},
 		"kept between settles":        {settling: 2 * time.Second, pause: maxGrace * 3 / 4, attempt: 1},
 		"released after the last one": {settling: time.Second, pause: 2 * time.Second, attempt: 2},
-		"released after half a lease": {settling: lease * 6 / 10, attempt: 2},
+		"released after half a lease": {settling: slowLinkLease * 6 / 10, attempt: 2},
 	} {
 		for _, partitions := range []int{0, 32} {
 			t.Run(fmt.Sprintf("%s, %d partitions", name, partitions), func(t *testing.T) {
 				bubbletest.Run(t, func(t *testing.T) {
-					network := new(memnet.Network)
-					server := virtualServer(t, network)
-					conn := dialTo(t, server.URL(), Dialer(network.DialContext))
-					e := broker.Entity{Topic: "orders", Group: "billing", Lease: lease, Ordered: partitions > 0, Partitions: partitions}
-					at.Ensure(t, conn, e)
-					r := at.Subscribe(t, conn, e)
-					at.Publish(t, at.OpenPublisher(t, conn, e.Topic), at.Backlog(1+late, 1+late)...)
+					server, r := subscribeToBacklog(t, partitions, at.Backlog(1+late, 1+late))
 					held := at.ReceiveOne(t, r)
 					time.Sleep(time.Second) // until the partitions are ready
 
@@ -50,7 +60,7 @@ func TestLateMessagesWaitForACallerThatSettles(t *testing.T) {
 
 					server.Slow(fault.Slowness{})
 					for _, d := range at.Receive(t, r, late) {
-						if took := time.Since(began); d.Attempt.Number != c.attempt || took >= lease {
+						if took := time.Since(began); d.Attempt.Number != c.attempt || took >= slowLinkLease {
 							t.Errorf("%q arrived at attempt %d after %v, want attempt %d within the lease", d.ID, d.Attempt.Number, took, c.attempt)
 						}
 					}
@@ -66,17 +76,11 @@ func TestShortReceivesOnASlowLinkUseNoAttempts(t *testing.T) {
 	for _, partitions := range []int{0, 32} {
 		t.Run(fmt.Sprint(partitions, " partitions"), func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
-				network := new(memnet.Network)
-				server := virtualServer(t, network)
-				conn := dialTo(t, server.URL(), Dialer(network.DialContext))
-				e := broker.Entity{Topic: "orders", Group: "billing", Ordered: partitions > 0, Partitions: partitions}
-				at.Ensure(t, conn, e)
-				r := at.Subscribe(t, conn, e)
 				ms := at.Backlog(200, 8)
 				for i := range ms {
 					ms[i].Body = make([]byte, 4000)
 				}
-				at.Publish(t, at.OpenPublisher(t, conn, e.Topic), ms...)
+				server, r := subscribeToBacklog(t, partitions, ms)
 
 				server.Slow(fault.Slowness{Delay: 150 * time.Millisecond, BytesPerSecond: 50_000})
 				for calls, received := 0, 0; received < len(ms); calls++ {
@@ -95,4 +99,29 @@ func TestShortReceivesOnASlowLinkUseNoAttempts(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Consume's acks on other partitions must not keep the messages of an earlier Receive waiting.
+func TestConsumeTakesOverThePullsOfPartitions(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		const keys = 8
+		server, r := subscribeToBacklog(t, 32, at.Backlog(40*keys, keys))
+		time.Sleep(time.Second) // until the partitions are ready
+		server.Slow(fault.Slowness{Delay: 150 * time.Millisecond})
+		if ds := at.TryReceive(t, r, keys/2, 50*time.Millisecond); len(ds) > 0 {
+			t.Fatalf("%d messages arrived within less than a round trip", len(ds))
+		}
+
+		seen := map[string]bool{}
+		err := broker.Consume(at.Context(t, slowLinkLease/4), r, func(_ context.Context, d *broker.Delivery) error {
+			if d.Attempt.Number != 1 {
+				t.Errorf("%q arrived at attempt %d", d.ID, d.Attempt.Number)
+			}
+			seen[d.Key] = true
+			return nil
+		}, broker.ConsumeOptions{Workers: 1})
+		if len(seen) != keys {
+			t.Errorf("%d of %d keys were handled; Consume returned %v", len(seen), keys, err)
+		}
+	})
 }
