@@ -66,7 +66,8 @@ func (p *partitionedReceiver) PullLimits() driver.PullLimits {
 	return driver.PullLimits{Batch: 1, Requests: len(p.all), Idle: len(p.all)}
 }
 
-// Pull implements driver.PullingReceiver. If no partition becomes ready within
+// Pull implements driver.PullingReceiver. It first takes over a pull that a direct
+// Receive left open. If there is none, and no partition becomes ready within
 // maxExpiry, it returns without a message, because the caller may no longer
 // have room for one.
 //
@@ -77,6 +78,8 @@ func (p *partitionedReceiver) Pull(ctx context.Context, _ int, out *driver.Batch
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(maxExpiry+min(2*p.rtt, maxMargin), cancel) })()
 	if r := p.resumeLeft(); r != nil {
+		p.caller.begin() // keeps the messages of the other open pulls, which may end first
+		defer p.caller.end()
 		return r.Receive(lingering, 1, out)
 	}
 

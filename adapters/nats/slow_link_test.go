@@ -101,27 +101,40 @@ func TestShortReceivesOnASlowLinkUseNoAttempts(t *testing.T) {
 	}
 }
 
-// Consume's acks on other partitions must not keep the messages of an earlier Receive waiting.
+// A Receive times out with four open pulls, which is more than Consume takes over at once.
+// Neither acks nor the wait for another partition may delay or release their messages.
 func TestConsumeTakesOverThePullsOfPartitions(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
-		const keys = 8
-		server, r := subscribeToBacklog(t, 32, at.Backlog(40*keys, keys))
-		time.Sleep(time.Second) // until the partitions are ready
-		server.Slow(fault.Slowness{Delay: 150 * time.Millisecond})
-		if ds := at.TryReceive(t, r, keys/2, 50*time.Millisecond); len(ds) > 0 {
-			t.Fatalf("%d messages arrived within less than a round trip", len(ds))
-		}
+	const keys = 8
+	for name, delayPulls := range map[string]func(*localnats.Emulator){
+		"slow link": func(server *localnats.Emulator) {
+			server.Slow(fault.Slowness{Delay: 150 * time.Millisecond})
+		},
+		"later pulls end first": func(server *localnats.Emulator) {
+			server.Inject(fault.Fault{Op: fault.Receive, Kind: fault.Delay, Delay: 3 * maxGrace, Times: 2})
+			server.Inject(fault.Fault{Op: fault.Receive, Kind: fault.Delay, Delay: maxGrace / 2, Times: 2})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				server, r := subscribeToBacklog(t, 32, at.Backlog(10*keys, keys))
+				time.Sleep(time.Second) // until the partitions are ready
+				delayPulls(server)
+				if ds := at.TryReceive(t, r, 4, maxGrace/4); len(ds) > 0 {
+					t.Fatalf("%d messages arrived before the delay had passed", len(ds))
+				}
 
-		seen := map[string]bool{}
-		err := broker.Consume(at.Context(t, slowLinkLease/4), r, func(_ context.Context, d *broker.Delivery) error {
-			if d.Attempt.Number != 1 {
-				t.Errorf("%q arrived at attempt %d", d.ID, d.Attempt.Number)
-			}
-			seen[d.Key] = true
-			return nil
-		}, broker.ConsumeOptions{Workers: 1})
-		if len(seen) != keys {
-			t.Errorf("%d of %d keys were handled; Consume returned %v", len(seen), keys, err)
-		}
-	})
+				seen := map[string]bool{}
+				err := broker.Consume(at.Context(t, slowLinkLease/4), r, func(_ context.Context, d *broker.Delivery) error {
+					if d.Attempt.Number != 1 {
+						t.Errorf("%q arrived at attempt %d", d.ID, d.Attempt.Number)
+					}
+					seen[d.Key] = true
+					return nil
+				}, broker.ConsumeOptions{Workers: 1})
+				if err != nil || len(seen) != keys {
+					t.Errorf("%d of %d keys were handled; Consume returned %v", len(seen), keys, err)
+				}
+			})
+		})
+	}
 }
