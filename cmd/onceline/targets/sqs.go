@@ -83,6 +83,10 @@ func openSQS(ctx context.Context, url string, clock localstack.Clocked) (broker.
 const (
 	sqsServerLease    = 6 * time.Second
 	sqsServerPatience = 2 * time.Second
+
+	// motoLease is longer, because deliver.cancel allows half of the lease for a release and the
+	// next poll. On a busy machine, moto needs 3 s for those requests.
+	motoLease = 12 * time.Second
 )
 
 // localSQS returns the targets for third-party SQS servers. Their answers are
@@ -95,9 +99,10 @@ func localSQS(p Progress) []conformance.Target {
 		query string
 	}{
 		{name: "elasticmq", start: servers.StartElasticMQ},
-		// Concurrent requests can duplicate or lose a message in moto (SQS-F-745), so each
-		// call sends one request at a time.
-		{name: "moto", start: servers.StartMoto, query: "?max-requests=1"},
+		// Concurrent requests can duplicate or lose a message in moto, so each
+		// call sends one request at a time. Polls are short, because an open poll doesn't
+		// notice that a FIFO message group is unblocked (SQS-F-745).
+		{name: "moto", start: servers.StartMoto, query: "?max-requests=1&wait=1s"},
 		{name: "localstack", start: servers.StartLocalStack},
 	} {
 		one := &sharedServer[*servers.Server]{name: by.name, start: func(ctx context.Context) (*servers.Server, error) {
@@ -124,6 +129,9 @@ func sqsServer(by *sharedServer[*servers.Server], t conformance.Target, suffix, 
 	t.ProbeWithin = 2 * time.Minute
 	if by.name != "localstack" {
 		t.Soak = 200
+	}
+	if by.name == "moto" {
+		t.Lease = motoLease
 	}
 	return by.attachTarget(t, func(_ context.Context, e *servers.Server) (*conformance.Instance, error) {
 		i := loopbackInstance(e, query)
