@@ -5,7 +5,6 @@ import (
 	"errors"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -175,7 +174,8 @@ func (c *conn) findOrCreate(ctx context.Context, e broker.Entity, topic string, 
 	case err != nil:
 		return t, false, err
 	}
-	if len(t.Leaders) == 0 { // the topic is new, possibly created by another client
+	isNew := len(t.Leaders) == 0 // another client may have created it
+	if isNew {
 		if t, err = c.awaitLeaders(ctx, topic); err != nil {
 			return t, created, err
 		}
@@ -183,52 +183,11 @@ func (c *conn) findOrCreate(ctx context.Context, e broker.Entity, topic string, 
 	if err := c.awaitBrokers(ctx, topic); err != nil {
 		return t, created, err
 	}
+	if isNew {
+		if err := c.awaitPartitions(ctx, t); err != nil {
+			return t, created, err
+		}
+	}
 	c.warnOfMissingSettings(ctx, e, t, partitions)
 	return t, created, nil
-}
-
-// awaitLeaders waits until each partition of a new topic has a leader.
-func (c *conn) awaitLeaders(ctx context.Context, topic string) (client.Topic, error) {
-	for backoff := new(client.Backoff); ; {
-		t, err := c.Topic(ctx, topic)
-		if t.HasLeaders() || err != nil && !errors.Is(err, broker.ErrNotFound) {
-			return t, err
-		}
-		if !backoff.Wait(ctx) {
-			return t, notReady(ctx, topic)
-		}
-	}
-}
-
-// awaitBrokers waits until every responsive broker knows the topic, which another process
-// may have just created. A client that opens the topic next then finds it through any
-// broker.
-func (c *conn) awaitBrokers(ctx context.Context, topic string) error {
-	c.pollBrokers(ctx, topic, func(err error) bool { return !errors.Is(err, kerr.UnknownTopicOrPartition) })
-	if ctx.Err() != nil {
-		return notReady(ctx, topic)
-	}
-	return nil
-}
-
-// pollBrokers looks the topic up on each broker until done returns true for the lookup's error, for
-// client.Propagation at most.
-func (c *conn) pollBrokers(ctx context.Context, topic string, done func(error) bool) {
-	ctx, cancel := context.WithTimeout(ctx, client.Propagation)
-	defer cancel()
-	var polling sync.WaitGroup
-	for _, b := range c.Client.DiscoveredBrokers() {
-		polling.Go(func() {
-			for backoff := new(client.Backoff); ; {
-				if _, err := client.Describe(ctx, b, topic); done(err) || !backoff.Wait(ctx) {
-					return
-				}
-			}
-		})
-	}
-	polling.Wait()
-}
-
-func notReady(ctx context.Context, topic string) error {
-	return broker.Errorf(broker.ErrUnavailable, context.Cause(ctx), "ensure %s: the topic exists, but isn't ready yet; retry", topic)
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -13,6 +14,7 @@ import (
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/adapters/kafka/internal/client"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/bubbletest"
 	localkafka "github.com/onceline/onceline/localstack/kafka"
 	"github.com/onceline/onceline/localstack/servers"
 )
@@ -137,6 +139,42 @@ func TestDurableTopicIsCreatedWithoutReadingTheDefaults(t *testing.T) {
 	at.WantEnsureWarnings(t, conn, broker.Entity{Topic: "orders", Durable: true})
 	denial.Remove()
 	wantReplication(t, conn, "orders", 3, "2")
+}
+
+// A leader is listed before it serves its partition (KAF-F-784).
+func TestEnsureWaitsUntilANewTopicIsServed(t *testing.T) {
+	for name, c := range map[string]struct {
+		err      *kerr.Error
+		count    int
+		wantHits int // 0: any number
+		within   time.Duration
+	}{
+		"late leader":      {err: kerr.NotLeaderForPartition, count: 3, wantHits: 3, within: time.Second},
+		"absent leader":    {err: kerr.NotLeaderForPartition, count: -1, within: client.Propagation + time.Second},
+		"denied the check": {err: kerr.TopicAuthorizationFailed, count: -1, wantHits: 1, within: time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				k, network := virtualCluster(t, kfake.NumBrokers(3))
+				conn := dial(t, k, network)
+				refusals := k.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.ListOffsets}, Topic: "orders", Partitions: []int32{11}, Err: c.err, Count: c.count})
+				e := broker.Entity{Topic: "orders", Parallel: true}
+
+				if err := conn.Ensure(at.Context(t, c.within), e); err != nil {
+					t.Fatal(err)
+				}
+				hits := refusals.Hits()
+				if hits == 0 || c.wantHits > 0 && hits != c.wantHits {
+					t.Errorf("Ensure returned after %d refusals, want %d", hits, c.wantHits)
+				}
+
+				at.Ensure(t, conn, e)
+				if refusals.Hits() != hits {
+					t.Error("Ensure checked the leaders of an existing topic")
+				}
+			})
+		})
+	}
 }
 
 func TestLocalDurableTopicWithKafkasDefaultsAndABrokerDown(t *testing.T) {
