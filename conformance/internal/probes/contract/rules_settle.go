@@ -17,8 +17,9 @@ func (c *model) checkOutcomes(d *delivery) {
 	m := d.message
 	for i, s := range d.settles {
 		o := s.outcome
+		followsUnsupported := i > 0 && d.settles[0].unsupported() && d.terminal() == s
 		switch {
-		case i > 0 && d.settles[0].unsupported() && d.terminal() == s && errors.Is(o.Err, broker.ErrConflict):
+		case followsUnsupported && errors.Is(o.Err, broker.ErrConflict) && !mayBeAheadOfKey(d, s):
 			c.report(ruleOutcome, evidence(m, d), "an unsupported %s of %s counts as its settle; set Op.Untouched", d.settles[0].action, m.name())
 		case s.action == broker.Extend && o.State.OK() && !d.Lease.IsZero() && !c.isPlausibleExtension(s):
 			c.report(ruleOutcome, evidence(m, d), "the Extend of %s succeeds, but Outcome.Lease fits neither its delay nor the subscription's lease", m.name())
@@ -26,6 +27,13 @@ func (c *model) checkOutcomes(d *delivery) {
 			c.report(ruleOutcome, evidence(m, d), "the %s of %s is LeaseLost, although its lease has not ended", s.action, m.name())
 		}
 	}
+}
+
+// mayBeAheadOfKey reports whether s can get ErrConflict because an earlier message of its key is
+// unsettled. Pub/Sub refuses such an ack or dead letter on an ordered subscription.
+func mayBeAheadOfKey(d *delivery, s *settle) bool {
+	m := d.message
+	return m.topic.entities[d.by.role].Ordered && m.Key != "" && s.action != broker.Nack
 }
 
 // isPlausibleExtension reports whether the new lease lasts about as long as the requested delay or the

@@ -169,6 +169,14 @@ func TestPermittedCauseIsNoViolation(t *testing.T) {
 			ack := s.settle(d, broker.Ack, broker.Confirmed)
 			when(!permitted, func() { ack.outcome = broker.Outcome{Err: broker.ErrConflict} })
 		}},
+		"the ack may be ahead of its key": {ruleOutcome, func(s *script, permitted bool) {
+			s.topic.entities[working].Ordered = true
+			d := s.deliver(s.m, s.a)
+			s.settle(d, broker.DeadLetter, broker.Unknown).outcome.Err = broker.ErrUnsupported
+			action := broker.Nack
+			when(permitted, func() { action = broker.Ack })
+			s.settle(d, action, broker.Unknown).outcome.Err = broker.ErrConflict
+		}},
 		"the broker has a low limit": {ruleDeadLetter, func(s *script, permitted bool) {
 			when(permitted, func() { s.topic.receiverLimits.CrashLimit = 5 })
 			s.c.role = deadLetters
