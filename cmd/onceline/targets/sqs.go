@@ -85,7 +85,7 @@ const (
 	sqsServerPatience = 2 * time.Second
 
 	// motoLease is longer, because deliver.cancel allows half of the lease for a release and the
-	// next poll. On a busy machine, moto needs 3 s for those requests.
+	// next poll. On a busy machine, moto can need 5 s for those requests.
 	motoLease = 12 * time.Second
 )
 
