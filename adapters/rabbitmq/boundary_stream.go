@@ -146,7 +146,7 @@ func streamEntries() map[boundary.Claim]boundary.Entry {
 		boundary.DeliverContract: {Declared: boundary.Kept, Sources: []string{"RMS-F-10"},
 			Note: "The workload is random, and accepts the redeliveries that the other answers permit."},
 		boundary.DeliverAbsence: {Declared: boundary.LossSuspected, Sources: []string{"RMS-F-780"},
-			Note: "The broker forgets a stored offset that retention has passed. The subscription then looks new, and the receiver can only warn that the stream no longer begins at 0."},
+			Note: "The broker forgets a stored offset at the next segment after retention has passed it. Until then, the receiver reports ErrDropped. Later the subscription looks new, and the receiver can only warn that the stream no longer begins at 0."},
 		boundary.DeliverPrefetchBytes: {Declared: boundary.ByteLimit, Sources: []string{"RMS-F-15", "RMS-F-140"},
 			Note: "The receiver stops reading while 32 MiB of decompressed messages await delivery. That is in addition to the byte limit of broker.Consume. The broker sends whole chunks (batches of messages), and up to 16 more chunks can arrive after the receiver stops."},
 		boundary.DeliverPush: {Declared: boundary.OverConnection, Documented: boundary.OverConnection, Sources: []string{"RMS-F-140"},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -222,28 +223,35 @@ func shortenRabbitMQStream(url string) retentionHook {
 	}
 }
 
-// expireStreamSegments publishes fillers until the stream begins with one. A stream deletes old
-// segments when it starts a new one (RMS-F-780).
+// expireStreamSegments publishes fillers until the stream has deleted its earlier messages and
+// forgotten its stored offsets. Each happens when the stream starts a new segment (RMS-F-780).
 func expireStreamSegments(ctx context.Context, c broker.Conn, stream string) error {
 	p, err := c.OpenPublisher(ctx, stream)
 	if err != nil {
 		return err
 	}
-	var fillers int
+	var fillers []string
 	publishFiller := func(size int) error {
-		fillers++
-		_, err := p.Publish(ctx, broker.Message{ID: fmt.Sprint("filler-", fillers), Body: make([]byte, size)})
+		id := fmt.Sprint("filler-", len(fillers)+1)
+		fillers = append(fillers, id)
+		_, err := p.Publish(ctx, broker.Message{ID: id, Body: make([]byte, size)})
 		return err
 	}
 
-	err = awaitExpiry(ctx, func() (bool, error) {
-		if err := publishFiller(streamSegment); err != nil {
-			return false, err
+	// The broker deletes segments in the background, and only then notes where the stream begins.
+	// A second deletion shows that the first has finished.
+	for range 2 {
+		earlier := len(fillers)
+		err := awaitExpiry(ctx, func() (bool, error) {
+			if err := publishFiller(streamSegment); err != nil {
+				return false, err
+			}
+			oldest, err := oldestMessageID(ctx, c, fmt.Sprint(stream, "/reader-", len(fillers)))
+			return slices.Contains(fillers[earlier:], oldest), err
+		})
+		if err != nil {
+			return err
 		}
-		return beginsWithFiller(ctx, c, fmt.Sprint(stream, "/reader-", fillers))
-	})
-	if err != nil {
-		return err
 	}
 
 	// Another segment drops the stored offsets. It must have room for the probe's later messages, and its
@@ -253,10 +261,11 @@ func expireStreamSegments(ctx context.Context, c broker.Conn, stream string) err
 	return err
 }
 
-func beginsWithFiller(ctx context.Context, c broker.Conn, newSubscription string) (bool, error) {
+// oldestMessageID returns the ID of a stream's first message, or "" if none arrives.
+func oldestMessageID(ctx context.Context, c broker.Conn, newSubscription string) (id string, _ error) {
 	r, err := c.OpenReceiver(ctx, newSubscription)
 	if err != nil {
-		return false, err
+		return "", err
 	}
 	defer broker.WatchErrors(r, func(error) {})() // keeps the expected warning out of the log
 	wait, cancel := context.WithTimeout(ctx, 5*time.Second)
@@ -265,5 +274,8 @@ func beginsWithFiller(ctx context.Context, c broker.Conn, newSubscription string
 	if wait.Err() != nil { // on a slow machine, even the newest filler can expire
 		err = nil
 	}
-	return len(oldest) > 0 && len(oldest[0].Body) == streamSegment, errors.Join(err, r.Close(ctx))
+	if len(oldest) > 0 {
+		id = oldest[0].ID
+	}
+	return id, errors.Join(err, r.Close(ctx))
 }

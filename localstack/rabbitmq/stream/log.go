@@ -105,7 +105,8 @@ func (s *stream) append(now time.Time, entries int, records uint32, data []byte)
 
 // rollSegment starts a new segment and applies retention. The segment begins with a
 // snapshot of the tracking data, which uses an offset (RMS-F-08) and keeps only
-// the newest publisher names.
+// the newest publisher names. The snapshot precedes the deletion, so a stored offset
+// outlives its message until the next segment (RMS-F-780).
 func (s *stream) rollSegment(now time.Time) {
 	s.segment++
 	s.segSize = 0
@@ -117,14 +118,16 @@ func (s *stream) rollSegment(now time.Time) {
 			delete(s.sequences, name)
 		}
 	}
+	first := s.firstOffset()
+	maps.DeleteFunc(s.offsets, func(_ string, offset uint64) bool { return offset < first })
+
 	s.applyRetention(now)
 	if len(s.sequences)+len(s.offsets) > 0 {
 		s.append(now, 1, 1, nil)
 	}
 }
 
-// applyRetention deletes the segments that exceed the age or size limit, and the
-// consumer offsets stored in them.
+// applyRetention deletes the segments that exceed the age or size limit.
 func (s *stream) applyRetention(now time.Time) {
 	for len(s.chunks) > 0 && s.chunks[0].segment != s.segment {
 		oldest := s.chunks[0].segment
@@ -141,12 +144,6 @@ func (s *stream) applyRetention(now time.Time) {
 		}
 		s.chunks = slices.Clone(s.chunks[n:])
 		s.bytes -= size
-	}
-	first := s.firstOffset()
-	for name, offset := range s.offsets {
-		if offset < first {
-			delete(s.offsets, name)
-		}
 	}
 }
 

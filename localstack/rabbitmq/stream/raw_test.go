@@ -370,6 +370,36 @@ func TestRetentionByAgeAndSize(t *testing.T) {
 	})
 }
 
+// RMS-F-780.
+func TestStoredOffsetOutlivesItsMessageByOneSegment(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *Server) {
+		r := dialRaw(t, s)
+		r.create("s", "max-age", "1h", "stream-max-segment-size-bytes", "1")
+		r.declare(0, "", "s")
+		r.publish(0, 1)
+		r.confirms()
+		r.store("c", "s", 0)
+		r.query("c", "s")
+		s.Clock().Advance(2 * time.Hour)
+
+		r.publish(0, 2) // its segment deletes the earlier ones
+		r.confirms()
+		r.subscribe(1, "s", offsetSpec{specFirst, 0}, 1)
+		if _, ids := r.chunk(); !slices.Equal(ids, []uint64{2}) {
+			t.Fatalf("the stream begins with the messages %v, want 2", ids)
+		}
+		if code, _ := r.query("c", "s"); code != codeOK {
+			t.Errorf("after the deletion: code %d, want the stored offset", code)
+		}
+
+		r.publish(0, 3)
+		r.confirms()
+		if code, _ := r.query("c", "s"); code != codeNoOffset {
+			t.Errorf("after the next segment: code %d, want no offset", code)
+		}
+	}, Heartbeat(0))
+}
+
 func TestHeartbeats(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *Server) {
 		r := dialRaw(t, s)

@@ -27,7 +27,7 @@ func TestStreamMeasured(t *testing.T) {
 		ask  func(*testing.T, measured)
 	}{
 		{"RMS-F-02", lowerIsDropped}, {"RMS-F-03", duplicateLooksStored}, {"RMS-F-06", oldNamesAreForgotten},
-		{"RMS-F-05", namesOutliveRestart},
+		{"RMS-F-780", offsetOutlivesItsMessage}, {"RMS-F-05", namesOutliveRestart},
 	} {
 		t.Run(f.fact, func(t *testing.T) { f.ask(t, m) })
 	}
@@ -267,6 +267,35 @@ func oldNamesAreForgotten(t *testing.T, m measured) {
 		t.Error("the offsets have no gap")
 	}
 	t.Logf("%d of %d names forgotten; %d offsets are no messages", len(lost), names+1, gaps)
+}
+
+// offsetOutlivesItsMessage checks that a stored offset survives the deletion of its segment, and
+// that a later segment drops it.
+func offsetOutlivesItsMessage(t *testing.T, m measured) {
+	s := m.openStream(t, "stream-max-segment-size-bytes", "1000", "max-length-bytes", "1000")
+	s.as("p")
+	s.publish(nil, 1)
+	if _, err := s.offset(0); err != nil {
+		t.Fatal(err)
+	}
+
+	fullSegment := make([]byte, 1000)
+	s.publish(fullSegment, 2)
+	s.publish(nil, 3)
+	at.Eventually(t, "the deletion of the first segment", func() bool {
+		return m.linkAt(t, 0, s.name).read(1)[0].id == "3"
+	})
+	if got, err := s.offset(); got != 0 || err != nil {
+		t.Fatalf("after the deletion, the stored offset is %d, %v; want 0", got, err)
+	}
+
+	id := uint64(3)
+	at.Eventually(t, "a segment that drops the stored offset", func() bool {
+		id++
+		s.publish(fullSegment, id)
+		_, err := s.offset()
+		return errors.Is(err, codeNoOffset)
+	})
 }
 
 // namesOutliveRestart: publishing IDs and stored offsets are there after a restart.
