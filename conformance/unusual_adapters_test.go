@@ -214,6 +214,28 @@ func TestSettleAfterTheLeaseGivesNoAnswer(t *testing.T) {
 	}
 }
 
+func TestFailedTransferOfTheLargestDeadLetterIsNoLoss(t *testing.T) {
+	var q quirks
+	q.ensure = func(e *broker.Entity) error {
+		e.Lease = cmp.Or(e.Lease, 10*time.Minute)
+		return nil
+	}
+	var failed atomic.Bool
+	q.receive = func(ctx context.Context, r broker.Receiver, n int) ([]broker.Delivery, error) {
+		ds, err := r.Receive(ctx, n)
+		isDeadLetter := len(ds) > 0 && ds[0].Headers.Get(driver.HeaderReason) != ""
+		if isDeadLetter && !failed.Swap(true) {
+			return r.Receive(ctx, n)
+		}
+		return ds, err
+	}
+
+	q.want(t, boundary.DeliverDeadLetterLargest, boundary.Moved)
+	if !failed.Load() {
+		t.Error("no transfer failed")
+	}
+}
+
 func TestOneUnsettledMessagePerKeyGivesNoWrongAnswer(t *testing.T) {
 	q := quirks{key: "one"}
 	q.ensure = func(e *broker.Entity) error {

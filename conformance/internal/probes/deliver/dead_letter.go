@@ -127,28 +127,35 @@ func collectDeadLetters(ctx context.Context, b *bench.Bench, source, deadLetters
 // receiver for it. It tries each of limits as Entity.MaxDeliveries, until the broker supports
 // one.
 func setupWithDeadLetters(ctx context.Context, b *bench.Bench, limits ...int) (e bench.Endpoints, deadLetters broker.Receiver, err error) {
-	return setupWithDeadLettersAndMaxBody(ctx, b, 0, limits...)
+	e, err = setupDeadLetterSource(ctx, b, 0, limits...)
+	if err != nil {
+		return e, nil, err
+	}
+	deadLetters, err = openDeadLetters(ctx, b, e.Conn, deadLetterEntity(b))
+	return e, deadLetters, err
 }
 
-// setupWithDeadLettersAndMaxBody is like setupWithDeadLetters, but also sets Entity.MaxBody,
+func deadLetterEntity(b *bench.Bench) broker.Entity { return bench.EntityOf(b.Instance, b.Name+"dlq") }
+
+// setupDeadLetterSource is the first half of setupWithDeadLetters. It also sets Entity.MaxBody,
 // unless maxBody is 0.
-func setupWithDeadLettersAndMaxBody(ctx context.Context, b *bench.Bench, maxBody int, limits ...int) (e bench.Endpoints, deadLetters broker.Receiver, err error) {
-	dead := bench.EntityOf(b.Instance, b.Name+"dlq")
+func setupDeadLetterSource(ctx context.Context, b *bench.Bench, maxBody int, limits ...int) (e bench.Endpoints, err error) {
 	for _, limit := range limits {
 		e, err = b.Setup(ctx, func(w *broker.Entity) {
-			w.MaxDeliveries, w.DeadLetter, w.MaxBody = limit, dead.Topic, cmp.Or(maxBody, w.MaxBody)
+			w.MaxDeliveries, w.DeadLetter, w.MaxBody = limit, deadLetterEntity(b).Topic, cmp.Or(maxBody, w.MaxBody)
 		})
 		if !errors.Is(err, broker.ErrUnsupported) {
 			break
 		}
 		b.Note("a limit of %d deliveries with a dead-letter topic is refused: %v", limit, err)
 	}
-	if err != nil {
-		return e, nil, err
+	return e, err
+}
+
+// openDeadLetters creates the entity dead, and opens a receiver for it.
+func openDeadLetters(ctx context.Context, b *bench.Bench, c broker.Conn, dead broker.Entity) (broker.Receiver, error) {
+	if err := bench.Create(ctx, b, c, dead); err != nil {
+		return nil, fmt.Errorf("ensure %s: %w", dead.Topic, err)
 	}
-	if err := bench.Create(ctx, b, e.Conn, dead); err != nil {
-		return e, nil, fmt.Errorf("ensure %s: %w", dead.Topic, err)
-	}
-	deadLetters, err = e.Conn.OpenReceiver(ctx, dead.Subscription)
-	return e, deadLetters, err
+	return c.OpenReceiver(ctx, dead.Subscription)
 }

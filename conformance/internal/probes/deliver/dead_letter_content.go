@@ -149,9 +149,9 @@ var deadLetterLargestProbe = bench.Probe{
 // It dead-letters a random body of Limits.Body bytes.
 func probeDeadLetterLargest(ctx context.Context, b *bench.Bench) error {
 	const claim = boundary.DeliverDeadLetterLargest
-	e, deadLetters, err := setupWithDeadLettersAndMaxBody(ctx, b, largeLimit, 5, 0)
+	e, deadLetters, err := setupForLargestDeadLetter(ctx, b, largeLimit)
 	if errors.Is(err, broker.ErrUnsupported) {
-		e, deadLetters, err = setupWithDeadLetters(ctx, b, 5, 0)
+		e, deadLetters, err = setupForLargestDeadLetter(ctx, b, 0)
 	}
 	if errors.Is(err, broker.ErrUnsupported) {
 		b.NotApplicable(claim, "a dead-letter topic is not supported: %v", err)
@@ -205,4 +205,21 @@ func probeDeadLetterLargest(ctx context.Context, b *bench.Bench) error {
 		b.Answer(claim, boundary.Moved, "the dead-letter topic has the message with all %d bytes", size)
 	}
 	return nil
+}
+
+// setupForLargestDeadLetter is like setupWithDeadLetters, but requests the source's lease for the
+// dead letters too. A large transfer can fail, and the broker's default lease could then hide the
+// dead letter for longer than the probe waits.
+func setupForLargestDeadLetter(ctx context.Context, b *bench.Bench, maxBody int) (e bench.Endpoints, deadLetters broker.Receiver, err error) {
+	e, err = setupDeadLetterSource(ctx, b, maxBody, 5, 0)
+	if err != nil {
+		return e, nil, err
+	}
+
+	dead := deadLetterEntity(b)
+	deadLetters, err = openDeadLetters(ctx, b, e.Conn, b.WithLease(dead))
+	if err != nil { // the source's Ensure may have created the subscription with another lease
+		deadLetters, err = openDeadLetters(ctx, b, e.Conn, dead)
+	}
+	return e, deadLetters, err
 }
