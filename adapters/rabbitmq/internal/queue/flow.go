@@ -104,8 +104,8 @@ func (r *receiver) StopStream(ctx context.Context) {
 // receiveFlow is the Receive of a streaming receiver without a fixed prefetch count.
 func (r *receiver) receiveFlow(ctx context.Context, credit int, out *driver.Batch) error {
 	for failures := 0; ; {
-		err := r.openFlow(ctx)
-		if err == nil {
+		err := r.openFlow(ctx, out)
+		if err == nil && out.Len() == 0 {
 			err = r.flow.receive(ctx, credit, out)
 		}
 		switch {
@@ -126,8 +126,9 @@ func (r *receiver) receiveFlow(ctx context.Context, credit int, out *driver.Batc
 	}
 }
 
-// openFlow creates r.flow on an open channel, unless it already exists.
-func (r *receiver) openFlow(ctx context.Context) error {
+// openFlow creates r.flow on an open channel, unless it already exists. It adds the late messages
+// of an earlier Receive to out, because a requeue would cost them a delivery (RMQ-F-15).
+func (r *receiver) openFlow(ctx context.Context, out *driver.Batch) error {
 	if r.flow != nil {
 		return nil
 	}
@@ -139,7 +140,9 @@ func (r *receiver) openFlow(ctx context.Context) error {
 		<-r.token
 		return err
 	}
-	r.releaseKept()
+	if k := r.kept; k != nil {
+		r.deliverKept(k, len(k.h.items), out)
+	}
 	c, passed, err := r.ensureChannel(ctx)
 	if passed {
 		return err

@@ -243,3 +243,26 @@ func TestShortFirstReceiveUsesNoAttempt(t *testing.T) {
 		})
 	}
 }
+
+func TestConsumeTakesOverTheLateMessagesOfAReceive(t *testing.T) {
+	distant(t, func(t *testing.T, h *host, conn broker.Conn, p broker.Publisher) {
+		at.Publish(t, p, rabbittest.Messages(5, 0)...)
+		r := at.OpenReceiver(t, conn, work.Subscription)
+		h.inject(fault.Fault{API: "basic.cancel", Kind: fault.Delay, Delay: 2 * cancelWait, Times: 1})
+		if ds := at.TryReceive(t, r, 3, 3*at.RoundTrip); len(ds) > 0 {
+			t.Fatalf("%d messages arrived before the cancel's response", len(ds))
+		}
+
+		var got []string
+		err := broker.Consume(at.Context(t, time.Second), r, func(_ context.Context, d *broker.Delivery) error {
+			if d.Attempt.Number != 1 {
+				t.Errorf("%s arrived at attempt %d", d.ID, d.Attempt.Number)
+			}
+			got = append(got, d.ID)
+			return nil
+		}, broker.ConsumeOptions{Workers: 1})
+		if want := []string{"m-0", "m-1", "m-2", "m-3", "m-4"}; err != nil || !slices.Equal(got, want) {
+			t.Errorf("got %q and %v, want %q", got, err, want)
+		}
+	})
+}
