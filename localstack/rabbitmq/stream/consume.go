@@ -45,6 +45,7 @@ func (c *conn) decodeSubscribe(f *frame) requestAction {
 		if _, filtered := props["filter.0"]; filtered {
 			c.server.warnings.Ignored("RabbitMQ", "a stream subscription's filter", name)
 		}
+		s.rollAtRequest(c.server.clock.Now())
 		sub := &subscription{conn: c, id: id, stream: s, name: props["name"], start: start, credit: int(credit)}
 		c.subs[id] = sub
 		c.order = append(c.order, sub)
@@ -240,10 +241,12 @@ func (c *conn) decodeQueryOffset(f *frame) requestAction {
 		code, offset := uint16(codeOK), uint64(0)
 		if s == nil {
 			code = codeNoStream
-		} else if at, known := s.offsets[ref]; known {
-			offset = at
 		} else {
-			code = codeNoOffset
+			var known bool
+			if offset, known = s.offsets[ref]; !known {
+				code = codeNoOffset
+			}
+			s.rollAtRequest(c.server.clock.Now())
 		}
 		c.respondLocked(f, code, func(b []byte) []byte { return put64(b, offset) })
 		return code == codeOK || code == codeNoOffset

@@ -103,6 +103,16 @@ func (s *stream) append(now time.Time, entries int, records uint32, data []byte)
 	return c
 }
 
+// rollAtRequest starts a new segment if the current one is full and the stream has tracking data.
+// RabbitMQ does so at a query or a subscription, without waiting for the next write (RMS-F-781).
+func (s *stream) rollAtRequest(now time.Time) {
+	if s.segSize >= s.segBytes && s.hasTrackingData() {
+		s.rollSegment(now)
+	}
+}
+
+func (s *stream) hasTrackingData() bool { return len(s.sequences)+len(s.offsets) > 0 }
+
 // rollSegment starts a new segment and applies retention. The segment begins with a
 // snapshot of the tracking data, which uses an offset (RMS-F-08) and keeps only
 // the newest publisher names. The snapshot precedes the deletion, so a stored offset
@@ -122,7 +132,7 @@ func (s *stream) rollSegment(now time.Time) {
 	maps.DeleteFunc(s.offsets, func(_ string, offset uint64) bool { return offset < first })
 
 	s.applyRetention(now)
-	if len(s.sequences)+len(s.offsets) > 0 {
+	if s.hasTrackingData() {
 		s.append(now, 1, 1, nil)
 	}
 }

@@ -64,6 +64,7 @@ func (c *conn) decodeSequence(f *frame) requestAction {
 			code = codeNoStream
 		} else {
 			id = s.sequences[ref].id
+			s.rollAtRequest(c.server.clock.Now())
 		}
 		c.respondLocked(f, code, func(b []byte) []byte { return put64(b, id) })
 		return code == codeOK

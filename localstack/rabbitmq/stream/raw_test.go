@@ -384,9 +384,8 @@ func TestStoredOffsetOutlivesItsMessageByOneSegment(t *testing.T) {
 
 		r.publish(0, 2) // its segment deletes the earlier ones
 		r.confirms()
-		r.subscribe(1, "s", offsetSpec{specFirst, 0}, 1)
-		if _, ids := r.chunk(); !slices.Equal(ids, []uint64{2}) {
-			t.Fatalf("the stream begins with the messages %v, want 2", ids)
+		if got := s.Logs("/")["s"].Len(); got != 1 {
+			t.Fatalf("the stream has %d messages, want only the second", got)
 		}
 		if code, _ := r.query("c", "s"); code != codeOK {
 			t.Errorf("after the deletion: code %d, want the stored offset", code)
@@ -398,6 +397,39 @@ func TestStoredOffsetOutlivesItsMessageByOneSegment(t *testing.T) {
 			t.Errorf("after the next segment: code %d, want no offset", code)
 		}
 	}, Heartbeat(0))
+}
+
+// RMS-F-781.
+func TestRequestEndsAFullSegmentIfTheStreamHasTrackingData(t *testing.T) {
+	query := func(r *raw) { r.query("c", "s") }
+	for _, c := range []struct {
+		name      string
+		publisher string
+		request   func(*raw)
+		wantKept  int64
+	}{
+		{"no request", "p", func(*raw) {}, 1},
+		{"offset query", "p", query, 0},
+		{"sequence query", "p", func(r *raw) { r.sequence("p", "s") }, 0},
+		{"subscription", "p", func(r *raw) { r.subscribe(1, "s", offsetSpec{specFirst, 0}, 0) }, 0},
+		{"no tracking data", "", query, 1},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, s *Server) {
+				r := dialRaw(t, s)
+				r.create("s", "max-age", "1h", "stream-max-segment-size-bytes", "1")
+				r.declare(0, c.publisher, "s")
+				r.publish(0, 1)
+				r.confirms()
+				s.Clock().Advance(2 * time.Hour)
+
+				c.request(r)
+				if got := s.Logs("/")["s"].Len(); got != c.wantKept {
+					t.Errorf("the stream has %d messages, want %d", got, c.wantKept)
+				}
+			}, Heartbeat(0))
+		})
+	}
 }
 
 func TestHeartbeats(t *testing.T) {
