@@ -16,7 +16,7 @@ type ConsumeOptions struct {
 	// many as the prefetch limit allows.
 	Batch int
 	// MaxInFlight is the maximum number of deliveries that are waiting, running or being
-	// settled.
+	// settled. Messages that an earlier call of Receive has requested can exceed it.
 	//
 	// With zero, the limit adapts to the handlers' speed. Consume fetches two deliveries per
 	// worker. In addition, it prefetches as many as the handlers finish in four round trips or

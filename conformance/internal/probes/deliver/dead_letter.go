@@ -147,7 +147,7 @@ func setupDeadLetterSource(ctx context.Context, b *bench.Bench, maxBody int, lim
 		if !errors.Is(err, broker.ErrUnsupported) {
 			break
 		}
-		b.Note("a limit of %d deliveries with a dead-letter topic is refused: %v", limit, err)
+		b.Note("the source with a dead-letter topic and a limit of %d deliveries is refused: %v", limit, err)
 	}
 	return e, err
 }
