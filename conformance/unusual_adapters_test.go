@@ -32,15 +32,21 @@ type quirks struct {
 	receive  func(context.Context, broker.Receiver, int) ([]broker.Delivery, error)
 	settle   func(context.Context, broker.Receiver, []broker.Settlement) error
 
-	deviations []conformance.Deviation
+	manualClock bool // the suite advances the broker's clock
+	deviations  []conformance.Deviation
 }
 
-// test tests a claim in virtual time, on a broker whose clock the suite can't advance.
+// test tests a claim in virtual time.
 func (q quirks) test(t *testing.T, claim boundary.Claim, options ...memory.Option) (f report.Finding) {
 	bubbletest.Run(t, func(t *testing.T) {
+		i := &conformance.Instance{Network: q.network, Restart: q.restart}
+		if q.manualClock {
+			clock := memory.NewClock()
+			options = append(options, memory.WithClock(clock))
+			i.Advance, i.Now = clock.Advance, clock.Now
+		}
 		m := memory.New(options...)
 		defer m.Close()
-		i := &conformance.Instance{Network: q.network, Restart: q.restart}
 		i.Open = func(context.Context) (broker.Conn, error) {
 			if q.publish == nil {
 				return quirkyConn{m.Conn(), &q}, nil
@@ -161,6 +167,32 @@ func slowReceives(first, last int32, delay time.Duration) quirks {
 func TestDefaultLeaseExcludesASlowReceive(t *testing.T) {
 	slowReceives(1, 1, 5*time.Second).want(t, boundary.DeliverLeaseDefault, boundary.HalfMinute)
 	slowReceives(1, 100, 5*time.Second).want(t, boundary.DeliverLeaseDefault, "")
+}
+
+func TestReceiverThatIsTooSlowToSeeAnEarlyRedeliveryGivesNoAnswer(t *testing.T) {
+	const slow, tooSlow = 5 * time.Second, 7 * time.Second // the clock pauses for 6 s
+	adapter := func(delay, overstatement time.Duration) quirks {
+		return quirks{manualClock: true, lease: 30 * time.Second,
+			receive: func(ctx context.Context, r broker.Receiver, n int) ([]broker.Delivery, error) {
+				if !sleep.For(ctx, delay) {
+					return nil, ctx.Err()
+				}
+				ds, err := r.Receive(ctx, n)
+				for i := range ds {
+					ds[i].Lease = ds[i].Lease.Add(overstatement)
+				}
+				return ds, err
+			}}
+	}
+
+	adapter(slow, 0).want(t, boundary.DeliverLeaseExtend, boundary.Honoured)
+	adapter(slow, 0).want(t, boundary.DeliverLeaseExtend, boundary.Ignored, memory.WithoutExtend())
+	adapter(tooSlow, 0).want(t, boundary.DeliverLeaseExtend, "", memory.WithoutExtend())
+	adapter(tooSlow, 0).want(t, boundary.DeliverLeaseExtend, boundary.Never, memory.WithoutLeaseExpiry())
+
+	adapter(slow, 10*time.Second).want(t, boundary.DeliverLeaseAccuracy, boundary.Overstated)
+	adapter(tooSlow, 10*time.Second).want(t, boundary.DeliverLeaseAccuracy, "")
+	adapter(tooSlow, 0).want(t, boundary.DeliverLeaseAccuracy, boundary.Exact)
 }
 
 func TestSlowCallsAreNotALateRedeliveryAfterClose(t *testing.T) {

@@ -40,7 +40,8 @@ func TestMutantsRunsOnlyTheSelectedBroker(t *testing.T) {
 
 func TestMutantsPrintsItsResultAsJSON(t *testing.T) {
 	t.Parallel()
-	stdout, stderr, code := onceline(t.Context(), "mutants", "--broker", "servicebus-sessions", "--json")
+	const target = "pubsub-exactly-once" // it has one mutant, whose answer doesn't depend on a duration
+	stdout, stderr, code := onceline(t.Context(), "mutants", "--broker", target, "--json")
 	var s score
 	if err := json.Unmarshal([]byte(stdout), &s); err != nil || code != report.ExitEqual {
 		t.Fatalf("exit %d, %v: %s%s", code, err, stdout, stderr)
@@ -48,7 +49,7 @@ func TestMutantsPrintsItsResultAsJSON(t *testing.T) {
 	if s.Tried != 1 || s.Killed != 1 || s.Seed == 0 || len(s.Mutants) != 1 {
 		t.Fatalf("%+v", s)
 	}
-	if m := s.Mutants[0]; !m.Killed || m.On != "servicebus-sessions" || m.Declared == m.Observed || m.Observed != string(m.Expected) || m.Reason == "" || m.Does == "" {
+	if m := s.Mutants[0]; !m.Killed || m.On != target || m.Declared == m.Observed || m.Observed != string(m.Expected) || m.Reason == "" || m.Does == "" {
 		t.Errorf("%+v", m)
 	}
 }

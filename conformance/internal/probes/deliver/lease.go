@@ -60,7 +60,8 @@ func receiveUntil(ctx context.Context, b *bench.Bench, r broker.Receiver, id str
 func timeRedelivery(ctx context.Context, b *bench.Bench, r broker.Receiver, id string, end, deadline time.Time) (w redeliveryTiming, err error) {
 	lease, patience := b.Target.Lease, b.Patience()
 	if end = end.Add(lease / 8); b.Instance.Advance != nil && end.Before(deadline) {
-		w.d, w.at, err = receiveUntil(ctx, b, r, id, end, lease/8, 3*patience)
+		w.pause = 3 * patience
+		w.d, w.at, err = receiveUntil(ctx, b, r, id, end, lease/8, w.pause)
 		if err != nil || w.arrived() {
 			w.early = w.arrived()
 			return w, err
@@ -89,9 +90,20 @@ type redeliveryTiming struct {
 	d           broker.Delivery
 	at          time.Time // when the message arrived, or when the wait ended
 	early, late bool      // early means before the deadline; late means long after it, or never
+
+	pause time.Duration // how long a manual clock paused for an early redelivery; 0 if it didn't
 }
 
 func (w redeliveryTiming) arrived() bool { return w.d.ID != "" }
+
+// mayHaveMissedEarly reports whether the pause was too short for a receiver that is as slow as
+// the first one. firstDelivery is the real time that the first one needed.
+func (w redeliveryTiming) mayHaveMissedEarly(b *bench.Bench, firstDelivery time.Duration) bool {
+	return w.pause > 0 && firstDelivery-b.Target.SlowStart > w.pause
+}
+
+// pauseTooShort is the reason of a claim for which mayHaveMissedEarly is true.
+const pauseTooShort = bench.Inconclusive + "the first delivery took %s, so a wait of %s can't rule out an early redelivery"
 
 var leaseProbe = bench.Probe{
 	Name: "lease", Needs: bench.NeedNetwork, Run: bench.OnOnePartition(probeLease),
@@ -134,10 +146,12 @@ func probeLease(ctx context.Context, b *bench.Bench) error {
 	if _, err := b.MustPublish(ctx, e.Pub, b.Messages(2)...); err != nil {
 		return err
 	}
+	start := time.Now()
 	d, err := b.MustReceive(ctx, e.Rcv)
 	if err != nil {
 		return err
 	}
+	firstDelivery := time.Since(start)
 	if err := b.MustAck(ctx, e.Rcv, &d); err != nil {
 		return err
 	}
@@ -172,6 +186,8 @@ func probeLease(ctx context.Context, b *bench.Bench) error {
 		b.Answer(boundary.DeliverLeaseAccuracy, boundary.Overstated, "the delivery reported a lease of %s, but another receiver got the message %s before its end", reported, d.Lease.Sub(w.at).Round(tick))
 	case w.late:
 		b.Answer(boundary.DeliverLeaseAccuracy, boundary.Understated, "the delivery reported a lease of %s, but another receiver got the message only after %s", reported, after)
+	case w.mayHaveMissedEarly(b, firstDelivery):
+		b.NotVerifiable(boundary.DeliverLeaseAccuracy, pauseTooShort, firstDelivery.Round(tick), w.pause)
 	default:
 		b.Answer(boundary.DeliverLeaseAccuracy, boundary.Exact, "the delivery reported a lease of %s; another receiver got the message %s after its end, and not before", reported, w.at.Sub(d.Lease).Round(tick))
 	}
@@ -222,12 +238,14 @@ func probeExtend(ctx context.Context, b *bench.Bench) error {
 	}
 	var d broker.Delivery
 	var held time.Time
+	var firstDelivery time.Duration
 	var o broker.Outcome
 	for tries := 3; tries > 0; tries-- {
+		start := time.Now()
 		if d, err = b.PublishAndReceive(ctx, e); err != nil {
 			return err
 		}
-		held = b.Now()
+		held, firstDelivery = b.Now(), time.Since(start)
 		if err := b.Wait(ctx, lease/2); err != nil {
 			return err
 		}
@@ -267,6 +285,8 @@ func probeExtend(ctx context.Context, b *bench.Bench) error {
 		b.Answer(boundary.DeliverLeaseExtend, boundary.Never, "Extend is %s, with a deadline %s after the delivery, but no other receiver got the message within %s", o.State, reported, after)
 	case w.late:
 		b.Answer(boundary.DeliverLeaseExtend, boundary.Late, "Extend is %s, with a deadline %s after the delivery, but no other receiver got the message before %s", o.State, reported, after)
+	case w.mayHaveMissedEarly(b, firstDelivery):
+		b.NotVerifiable(boundary.DeliverLeaseExtend, pauseTooShort, firstDelivery.Round(tick), w.pause)
 	default:
 		b.Answer(boundary.DeliverLeaseExtend, boundary.Honoured, "a lease of %s was extended halfway through, until %s after the delivery; another receiver got the message %s after that deadline, and not before",
 			lease, reported, w.at.Sub(o.Lease).Round(tick))
