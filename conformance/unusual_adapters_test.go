@@ -24,6 +24,7 @@ type quirks struct {
 	noInject bool
 	key      string
 	lease    time.Duration // default 1 s
+	patience time.Duration // default 2 s
 	timeout  time.Duration // default 1 h
 	network  func(conformance.Network) error
 	restart  func(context.Context) error
@@ -66,7 +67,8 @@ func (q quirks) test(t *testing.T, claim boundary.Claim, options ...memory.Optio
 		if q.noInject {
 			i.Inject = nil
 		}
-		target := conformance.Target{Name: "unusual", Key: q.key, Lease: cmp.Or(q.lease, time.Second), WishLease: true, Deviations: q.deviations,
+		target := conformance.Target{Name: "unusual", Key: q.key, Lease: cmp.Or(q.lease, time.Second), WishLease: true,
+			Patience: q.patience, Deviations: q.deviations,
 			Start: func(context.Context) (*conformance.Instance, error) { return i, nil }}
 
 		r, err := conformance.Run(t.Context(), target, conformance.Options{Claims: []string{string(claim)}, Timeout: cmp.Or(q.timeout, time.Hour)})
@@ -169,30 +171,55 @@ func TestDefaultLeaseExcludesASlowReceive(t *testing.T) {
 	slowReceives(1, 100, 5*time.Second).want(t, boundary.DeliverLeaseDefault, "")
 }
 
-func TestReceiverThatIsTooSlowToSeeAnEarlyRedeliveryGivesNoAnswer(t *testing.T) {
-	const slow, tooSlow = 5 * time.Second, 7 * time.Second // the clock pauses for 6 s
-	adapter := func(delay, overstatement time.Duration) quirks {
-		return quirks{manualClock: true, lease: 30 * time.Second,
-			receive: func(ctx context.Context, r broker.Receiver, n int) ([]broker.Delivery, error) {
+func TestLeaseProbesAllowForASlowReceiver(t *testing.T) {
+	const lease = 30 * time.Second
+	for _, c := range []struct {
+		name               string
+		claim              boundary.Claim
+		options            []memory.Option
+		shorter            time.Duration // the broker's lease is this much shorter than requested
+		received, extended time.Duration // added to the deadlines that Receive and Extend report
+		want               boundary.Answer
+	}{
+		{name: "correct lease", claim: boundary.DeliverLeaseAccuracy, want: boundary.Exact},
+		{name: "overstated lease", claim: boundary.DeliverLeaseAccuracy, received: 10 * time.Second, want: boundary.Overstated},
+		{name: "short lease", claim: boundary.DeliverLeaseAccuracy, shorter: 10 * time.Second, received: 10 * time.Second, want: boundary.Overstated},
+		{name: "correct extension", claim: boundary.DeliverLeaseExtend, want: boundary.Honoured},
+		{name: "ignored extension", claim: boundary.DeliverLeaseExtend, options: []memory.Option{memory.WithoutExtend()}, want: boundary.Ignored},
+		{name: "overstated extension", claim: boundary.DeliverLeaseExtend, extended: 10 * time.Second, want: boundary.Overstated},
+		{name: "no expiry", claim: boundary.DeliverLeaseExtend, options: []memory.Option{memory.WithoutLeaseExpiry()}, want: boundary.Never},
+	} {
+		for _, delay := range []time.Duration{0, 300 * time.Millisecond, 3 * time.Second, 10 * time.Second} {
+			q := quirks{manualClock: true, lease: lease, patience: 200 * time.Millisecond}
+			q.ensure = func(e *broker.Entity) error {
+				e.Lease -= c.shorter
+				return nil
+			}
+			q.receive = func(ctx context.Context, r broker.Receiver, n int) ([]broker.Delivery, error) {
 				if !sleep.For(ctx, delay) {
 					return nil, ctx.Err()
 				}
 				ds, err := r.Receive(ctx, n)
 				for i := range ds {
-					ds[i].Lease = ds[i].Lease.Add(overstatement)
+					ds[i].Lease = ds[i].Lease.Add(c.received)
 				}
 				return ds, err
-			}}
+			}
+			q.settle = func(ctx context.Context, r broker.Receiver, ss []broker.Settlement) error {
+				err := r.Settle(ctx, ss)
+				if ss[0].Action == broker.Extend {
+					ss[0].Outcome.Lease = ss[0].Outcome.Lease.Add(c.extended)
+				}
+				return err
+			}
+
+			want := c.want
+			if delay > lease/4 && want != boundary.Never { // too slow to see an early redelivery
+				want = ""
+			}
+			t.Run(c.name+"/"+delay.String(), func(t *testing.T) { q.want(t, c.claim, want, c.options...) })
+		}
 	}
-
-	adapter(slow, 0).want(t, boundary.DeliverLeaseExtend, boundary.Honoured)
-	adapter(slow, 0).want(t, boundary.DeliverLeaseExtend, boundary.Ignored, memory.WithoutExtend())
-	adapter(tooSlow, 0).want(t, boundary.DeliverLeaseExtend, "", memory.WithoutExtend())
-	adapter(tooSlow, 0).want(t, boundary.DeliverLeaseExtend, boundary.Never, memory.WithoutLeaseExpiry())
-
-	adapter(slow, 10*time.Second).want(t, boundary.DeliverLeaseAccuracy, boundary.Overstated)
-	adapter(tooSlow, 10*time.Second).want(t, boundary.DeliverLeaseAccuracy, "")
-	adapter(tooSlow, 0).want(t, boundary.DeliverLeaseAccuracy, boundary.Exact)
 }
 
 func TestSlowCallsAreNotALateRedeliveryAfterClose(t *testing.T) {

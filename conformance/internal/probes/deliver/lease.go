@@ -15,6 +15,9 @@ import (
 // deadline, to test that the message isn't redelivered early.
 const tick = time.Millisecond
 
+// pollWait is how long a receiver waits, in real time, between two steps of a manual clock.
+const pollWait = 20 * time.Millisecond
+
 // receiveUntil waits until r gets the message id or the broker's clock reaches stop. It returns the
 // delivery, which is zero if none arrived, and the broker's time at that point.
 //
@@ -25,7 +28,7 @@ func receiveUntil(ctx context.Context, b *bench.Bench, r broker.Receiver, id str
 		left := stop.Sub(b.Now())
 		patience := max(left, tick)
 		if b.Instance.Advance != nil {
-			patience = 20 * time.Millisecond
+			patience = pollWait
 			if left <= 0 {
 				patience = last
 			}
@@ -54,34 +57,39 @@ func receiveUntil(ctx context.Context, b *bench.Bench, r broker.Receiver, id str
 // timeRedelivery waits on r for the redelivery of message id, which another consumer may hold until
 // deadline. The result shows whether it arrived early, on time, late or never.
 //
-// end is the expiry of the original lease, before any extension. If deadline is later, a manual
-// clock pauses just after end, long enough for a redelivery to arrive. Otherwise the clock would
-// run on, and an early redelivery would be timed too late.
-func timeRedelivery(ctx context.Context, b *bench.Bench, r broker.Receiver, id string, end, deadline time.Time) (w redeliveryTiming, err error) {
-	lease, patience := b.Target.Lease, b.Patience()
-	if end = end.Add(lease / 8); b.Instance.Advance != nil && end.Before(deadline) {
-		w.pause = 3 * patience
-		w.d, w.at, err = receiveUntil(ctx, b, r, id, end, lease/8, w.pause)
-		if err != nil || w.arrived() {
-			w.early = w.arrived()
+// A manual clock must not run ahead of r, or an early redelivery would be timed too late. So it
+// pauses just after end, the expiry of the original lease, and again before deadline. The pauses
+// allow for twice firstDelivery, which is the real time that the other consumer needed to receive.
+func timeRedelivery(ctx context.Context, b *bench.Bench, r broker.Receiver, id string, end, deadline time.Time, firstDelivery time.Duration) (w redeliveryTiming, err error) {
+	lease, patience, slack := b.Target.Lease, b.Patience(), bench.Slack(b.Target.Lease)
+	arrivesBy := func(stop time.Time, step, pause time.Duration) (done bool) {
+		w.d, w.at, err = receiveUntil(ctx, b, r, id, stop, step, pause)
+		w.early = w.arrived() && w.at.Before(deadline)
+		return err != nil || w.arrived()
+	}
+
+	lag := max(2*firstDelivery, pollWait)
+	due := deadline.Add(slack)
+	if b.Instance.Advance != nil {
+		w.tooSlow = lag > slack
+		pause := min(lag, slack)
+		if end = end.Add(lease / 8); end.Before(deadline) && arrivesBy(end, lease/8, max(3*patience, pause)) {
 			return w, err
 		}
-	}
-	w.d, w.at, err = receiveUntil(ctx, b, r, id, deadline.Add(-tick), lease/8, patience/2)
-	if err != nil || w.arrived() {
-		w.early = w.arrived() && w.at.Before(deadline)
-		return w, err
-	}
-	due := deadline.Add(bench.Slack(lease))
-	if b.Instance.Advance == nil {
+		// An emulator's clock also runs in real time. Wait past the deadline, so that the end of the
+		// Receive doesn't race with a punctual redelivery.
+		if arrivesBy(deadline.Add(-pause), lease/8, pause+patience/2) {
+			return w, err
+		}
+	} else {
 		due = due.Add(2 * patience) // allow for a busy machine
 	}
-	w.d, w.at, err = receiveUntil(ctx, b, r, id, due, bench.Slack(lease), b.LongWait())
-	if err != nil || w.arrived() {
+	if arrivesBy(deadline.Add(-tick), lease/8, patience/2) || arrivesBy(due, slack, b.LongWait()+lag) {
 		return w, err
 	}
+
 	w.late = true
-	w.d, w.at, err = receiveUntil(ctx, b, r, id, due.Add(2*lease), lease, patience/2)
+	arrivesBy(due.Add(2*lease), lease, patience/2+lag)
 	return w, err
 }
 
@@ -90,20 +98,13 @@ type redeliveryTiming struct {
 	d           broker.Delivery
 	at          time.Time // when the message arrived, or when the wait ended
 	early, late bool      // early means before the deadline; late means long after it, or never
-
-	pause time.Duration // how long a manual clock paused for an early redelivery; 0 if it didn't
+	tooSlow     bool      // the receiver may have missed an early redelivery
 }
+
+// receiverTooSlow is the reason of a claim that would have passed, but for redeliveryTiming.tooSlow.
+const receiverTooSlow = bench.Inconclusive + "the first delivery took %s, which is too slow to time a lease of %s; use an idle machine or a longer Target.Lease"
 
 func (w redeliveryTiming) arrived() bool { return w.d.ID != "" }
-
-// mayHaveMissedEarly reports whether the pause was too short for a receiver that is as slow as
-// the first one. firstDelivery is the real time that the first one needed.
-func (w redeliveryTiming) mayHaveMissedEarly(b *bench.Bench, firstDelivery time.Duration) bool {
-	return w.pause > 0 && firstDelivery-b.Target.SlowStart > w.pause
-}
-
-// pauseTooShort is the reason of a claim for which mayHaveMissedEarly is true.
-const pauseTooShort = bench.Inconclusive + "the first delivery took %s, so a wait of %s can't rule out an early redelivery"
 
 var leaseProbe = bench.Probe{
 	Name: "lease", Needs: bench.NeedNetwork, Run: bench.OnOnePartition(probeLease),
@@ -165,7 +166,7 @@ func probeLease(ctx context.Context, b *bench.Bench) error {
 	if d.Lease.IsZero() {
 		return fmt.Errorf("the target declares a lease of %s, but %q has none", lease, d.ID)
 	}
-	w, err := timeRedelivery(ctx, b, other, d.ID, asked.Add(lease), d.Lease)
+	w, err := timeRedelivery(ctx, b, other, d.ID, asked.Add(lease), d.Lease, firstDelivery)
 	if err != nil {
 		return err
 	}
@@ -186,8 +187,8 @@ func probeLease(ctx context.Context, b *bench.Bench) error {
 		b.Answer(boundary.DeliverLeaseAccuracy, boundary.Overstated, "the delivery reported a lease of %s, but another receiver got the message %s before its end", reported, d.Lease.Sub(w.at).Round(tick))
 	case w.late:
 		b.Answer(boundary.DeliverLeaseAccuracy, boundary.Understated, "the delivery reported a lease of %s, but another receiver got the message only after %s", reported, after)
-	case w.mayHaveMissedEarly(b, firstDelivery):
-		b.NotVerifiable(boundary.DeliverLeaseAccuracy, pauseTooShort, firstDelivery.Round(tick), w.pause)
+	case w.tooSlow:
+		b.NotVerifiable(boundary.DeliverLeaseAccuracy, receiverTooSlow, firstDelivery.Round(tick), lease)
 	default:
 		b.Answer(boundary.DeliverLeaseAccuracy, boundary.Exact, "the delivery reported a lease of %s; another receiver got the message %s after its end, and not before", reported, w.at.Sub(d.Lease).Round(tick))
 	}
@@ -262,7 +263,7 @@ func probeExtend(ctx context.Context, b *bench.Bench) error {
 	if !o.State.OK() || o.Lease.IsZero() {
 		return fmt.Errorf("extend %q: %s until %s: %w", d.ID, o.State, o.Lease, o.Err)
 	}
-	w, err := timeRedelivery(ctx, b, other, d.ID, d.Lease, o.Lease)
+	w, err := timeRedelivery(ctx, b, other, d.ID, d.Lease, o.Lease, firstDelivery)
 	if err != nil {
 		return err
 	}
@@ -285,8 +286,8 @@ func probeExtend(ctx context.Context, b *bench.Bench) error {
 		b.Answer(boundary.DeliverLeaseExtend, boundary.Never, "Extend is %s, with a deadline %s after the delivery, but no other receiver got the message within %s", o.State, reported, after)
 	case w.late:
 		b.Answer(boundary.DeliverLeaseExtend, boundary.Late, "Extend is %s, with a deadline %s after the delivery, but no other receiver got the message before %s", o.State, reported, after)
-	case w.mayHaveMissedEarly(b, firstDelivery):
-		b.NotVerifiable(boundary.DeliverLeaseExtend, pauseTooShort, firstDelivery.Round(tick), w.pause)
+	case w.tooSlow:
+		b.NotVerifiable(boundary.DeliverLeaseExtend, receiverTooSlow, firstDelivery.Round(tick), lease)
 	default:
 		b.Answer(boundary.DeliverLeaseExtend, boundary.Honoured, "a lease of %s was extended halfway through, until %s after the delivery; another receiver got the message %s after that deadline, and not before",
 			lease, reported, w.at.Sub(o.Lease).Round(tick))
