@@ -154,7 +154,8 @@ def kafka() -> None:
             "auto.offset.reset": "earliest",
             "session.timeout.ms": 6000,
             "enable.auto.commit": VARIANT == "write-buffer",
-            "auto.commit.interval.ms": 50,
+            # Well below the 50 ms that precede a write, so that the commit comes first.
+            "auto.commit.interval.ms": 10,
         }
     )
     consumer.subscribe(["payouts"])
