@@ -92,6 +92,11 @@ func isOutdated(t *Target, f report.Finding) bool {
 	case boundary.DeliverLeaseAccuracy:
 		// The probe used only a fast link.
 		return strings.HasPrefix(f.Reason, deliver.OverSlowLink)
+	case boundary.DeliverLeaseDefault:
+		// With a manual clock, the probe could wait for the declared default until another lease had ended.
+		if strings.HasPrefix(f.Reason, deliver.TimedByRedelivery) {
+			return !isRecent
+		}
 	}
 
 	for _, m := range mistakes {

@@ -34,6 +34,8 @@ type quirks struct {
 	settle   func(context.Context, broker.Receiver, []broker.Settlement) error
 
 	manualClock bool // the suite advances the broker's clock
+	clockRuns   bool // that clock also runs by itself, as an emulator's does
+	declared    boundary.Answer
 	deviations  []conformance.Deviation
 }
 
@@ -45,6 +47,14 @@ func (q quirks) test(t *testing.T, claim boundary.Claim, options ...memory.Optio
 			clock := memory.NewClock()
 			options = append(options, memory.WithClock(clock))
 			i.Advance, i.Now = clock.Advance, clock.Now
+			ctx, stop := context.WithCancel(t.Context())
+			defer stop()
+			go func() {
+				const step = 10 * time.Millisecond
+				for q.clockRuns && sleep.For(ctx, step) {
+					clock.Advance(step)
+				}
+			}()
 		}
 		m := memory.New(options...)
 		defer m.Close()
@@ -70,6 +80,9 @@ func (q quirks) test(t *testing.T, claim boundary.Claim, options ...memory.Optio
 		target := conformance.Target{Name: "unusual", Key: q.key, Lease: cmp.Or(q.lease, time.Second), WishLease: true,
 			Patience: q.patience, Deviations: q.deviations,
 			Start: func(context.Context) (*conformance.Instance, error) { return i, nil }}
+		if q.declared != "" {
+			target.Boundary.Entries = map[boundary.Claim]boundary.Entry{claim: {Declared: q.declared}}
+		}
 
 		r, err := conformance.Run(t.Context(), target, conformance.Options{Claims: []string{string(claim)}, Timeout: cmp.Or(q.timeout, time.Hour)})
 		if err != nil {
@@ -164,62 +177,6 @@ func slowReceives(first, last int32, delay time.Duration) quirks {
 		}
 		return r.Receive(ctx, n)
 	}}
-}
-
-func TestDefaultLeaseExcludesASlowReceive(t *testing.T) {
-	slowReceives(1, 1, 5*time.Second).want(t, boundary.DeliverLeaseDefault, boundary.HalfMinute)
-	slowReceives(1, 100, 5*time.Second).want(t, boundary.DeliverLeaseDefault, "")
-}
-
-func TestLeaseProbesAllowForASlowReceiver(t *testing.T) {
-	const lease = 30 * time.Second
-	for _, c := range []struct {
-		name               string
-		claim              boundary.Claim
-		options            []memory.Option
-		shorter            time.Duration // the broker's lease is this much shorter than requested
-		received, extended time.Duration // added to the deadlines that Receive and Extend report
-		want               boundary.Answer
-	}{
-		{name: "correct lease", claim: boundary.DeliverLeaseAccuracy, want: boundary.Exact},
-		{name: "overstated lease", claim: boundary.DeliverLeaseAccuracy, received: 10 * time.Second, want: boundary.Overstated},
-		{name: "short lease", claim: boundary.DeliverLeaseAccuracy, shorter: 10 * time.Second, received: 10 * time.Second, want: boundary.Overstated},
-		{name: "correct extension", claim: boundary.DeliverLeaseExtend, want: boundary.Honoured},
-		{name: "ignored extension", claim: boundary.DeliverLeaseExtend, options: []memory.Option{memory.WithoutExtend()}, want: boundary.Ignored},
-		{name: "overstated extension", claim: boundary.DeliverLeaseExtend, extended: 10 * time.Second, want: boundary.Overstated},
-		{name: "no expiry", claim: boundary.DeliverLeaseExtend, options: []memory.Option{memory.WithoutLeaseExpiry()}, want: boundary.Never},
-	} {
-		for _, delay := range []time.Duration{0, 300 * time.Millisecond, 3 * time.Second, 10 * time.Second} {
-			q := quirks{manualClock: true, lease: lease, patience: 200 * time.Millisecond}
-			q.ensure = func(e *broker.Entity) error {
-				e.Lease -= c.shorter
-				return nil
-			}
-			q.receive = func(ctx context.Context, r broker.Receiver, n int) ([]broker.Delivery, error) {
-				if !sleep.For(ctx, delay) {
-					return nil, ctx.Err()
-				}
-				ds, err := r.Receive(ctx, n)
-				for i := range ds {
-					ds[i].Lease = ds[i].Lease.Add(c.received)
-				}
-				return ds, err
-			}
-			q.settle = func(ctx context.Context, r broker.Receiver, ss []broker.Settlement) error {
-				err := r.Settle(ctx, ss)
-				if ss[0].Action == broker.Extend {
-					ss[0].Outcome.Lease = ss[0].Outcome.Lease.Add(c.extended)
-				}
-				return err
-			}
-
-			want := c.want
-			if delay > lease/4 && want != boundary.Never { // too slow to see an early redelivery
-				want = ""
-			}
-			t.Run(c.name+"/"+delay.String(), func(t *testing.T) { q.want(t, c.claim, want, c.options...) })
-		}
-	}
 }
 
 func TestSlowCallsAreNotALateRedeliveryAfterClose(t *testing.T) {

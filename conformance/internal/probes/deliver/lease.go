@@ -58,8 +58,9 @@ func receiveUntil(ctx context.Context, b *bench.Bench, r broker.Receiver, id str
 // deadline. The result shows whether it arrived early, on time, late or never.
 //
 // A manual clock must not run ahead of r, or an early redelivery would be timed too late. So it
-// pauses just after end, the expiry of the original lease, and again before deadline. The pauses
-// allow for twice firstDelivery, which is the real time that the other consumer needed to receive.
+// pauses just after end, the expiry of the original lease, and again before deadline. An earlier
+// pause finds a lease that began half a lease too soon, in a buffer. The pauses allow for twice
+// firstDelivery, which is the real time that the other consumer needed to receive.
 func timeRedelivery(ctx context.Context, b *bench.Bench, r broker.Receiver, id string, end, deadline time.Time, firstDelivery time.Duration) (w redeliveryTiming, err error) {
 	lease, patience, slack := b.Target.Lease, b.Patience(), bench.Slack(b.Target.Lease)
 	arrivesBy := func(stop time.Time, step, pause time.Duration) (done bool) {
@@ -73,7 +74,11 @@ func timeRedelivery(ctx context.Context, b *bench.Bench, r broker.Receiver, id s
 	if b.Instance.Advance != nil {
 		w.tooSlow = lag > slack
 		pause := min(lag, slack)
-		if end = end.Add(lease / 8); end.Before(deadline) && arrivesBy(end, lease/8, max(3*patience, pause)) {
+		end = end.Add(lease / 8)
+		if buffered := end.Add(-lease / 2); buffered.Before(deadline) && arrivesBy(buffered, lease/8, pause) {
+			return w, err
+		}
+		if end.Before(deadline) && arrivesBy(end, lease/8, max(3*patience, pause)) {
 			return w, err
 		}
 		// An emulator's clock also runs in real time. Wait past the deadline, so that the end of the
@@ -102,7 +107,7 @@ type redeliveryTiming struct {
 }
 
 // receiverTooSlow is the reason of a claim that would have passed, but for redeliveryTiming.tooSlow.
-const receiverTooSlow = bench.Inconclusive + "the first delivery took %s, which is too slow to time a lease of %s; use an idle machine or a longer Target.Lease"
+const receiverTooSlow = bench.Inconclusive + "the first delivery took %s, which is too slow to time a lease of %s; use an idle machine, or give the target a longer lease"
 
 func (w redeliveryTiming) arrived() bool { return w.d.ID != "" }
 
@@ -192,9 +197,12 @@ func probeLease(ctx context.Context, b *bench.Bench) error {
 	default:
 		b.Answer(boundary.DeliverLeaseAccuracy, boundary.Exact, "the delivery reported a lease of %s; another receiver got the message %s after its end, and not before", reported, w.at.Sub(d.Lease).Round(tick))
 	}
-	if after < lease*9/10 {
+	switch {
+	case after < lease*9/10:
 		b.Answer(boundary.DeliverLeaseClock, boundary.FromHandOver, "a message requested half a lease after the first went to another receiver only %s later: its lease of %s had started in a buffer", after, lease)
-	} else {
+	case w.tooSlow:
+		b.NotVerifiable(boundary.DeliverLeaseClock, receiverTooSlow, firstDelivery.Round(tick), lease)
+	default:
 		b.Answer(boundary.DeliverLeaseClock, boundary.FromArrival, "a message requested half a lease after the first stayed with its consumer for the whole lease of %s, so it was not prefetched", lease)
 	}
 

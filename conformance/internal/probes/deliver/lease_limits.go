@@ -23,6 +23,9 @@ var defaultLeases = []struct {
 	{30 * time.Minute, boundary.HalfHour},
 }
 
+// TimedByRedelivery begins the reason of a default lease that was measured with a manual clock.
+const TimedByRedelivery = "another receiver got the message"
+
 var leaseDefaultProbe = bench.Probe{
 	Name: "lease-default", Run: bench.OnOnePartition(probeLeaseDefault),
 	Claims: []bench.Claim{{
@@ -50,7 +53,7 @@ func probeLeaseDefault(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	d, asked, err := receivePromptly(ctx, b, e)
+	d, asked, took, err := receivePromptly(ctx, b, e)
 	if err != nil {
 		return err
 	}
@@ -74,15 +77,21 @@ func probeLeaseDefault(ctx context.Context, b *bench.Bench) error {
 	}
 	for _, c := range defaultLeases {
 		last := b.Patience() / 2
-		if c.answer == b.Target.Boundary.Entries[id].Declared {
-			last = b.LongWait() // an expected redelivery may take several round trips
+		// An expected redelivery may take several round trips. If the delivery reports a longer
+		// lease, that one could end during a long wait, because an emulator's clock keeps running.
+		if c.answer == b.Target.Boundary.Entries[id].Declared && reported < c.lease*11/10 {
+			last = b.LongWait()
 		}
-		before, _, err := receiveUntil(ctx, b, other, d.ID, asked.Add(c.lease*9/10), c.lease, 50*time.Millisecond)
+		before, at, err := receiveUntil(ctx, b, other, d.ID, asked.Add(c.lease*9/10), c.lease, max(2*took, 50*time.Millisecond))
 		if err != nil {
 			return err
 		}
 		if before.ID != "" {
-			b.Answer(id, boundary.Other, "another receiver got the message after less than %s", c.lease*9/10)
+			if after := at.Sub(asked); after < c.lease {
+				b.Answer(id, boundary.Other, TimedByRedelivery+" within %s; the delivery reported a lease of %s", after.Round(tick), reported)
+			} else {
+				b.NotVerifiable(id, bench.Inconclusive+"the receivers were too slow to show whether the lease ended before %s; use an idle machine", c.lease)
+			}
 			return b.MustAck(ctx, other, &before)
 		}
 		due, _, err := receiveUntil(ctx, b, other, d.ID, asked.Add(c.lease*11/10), c.lease, last)
@@ -90,7 +99,7 @@ func probeLeaseDefault(ctx context.Context, b *bench.Bench) error {
 			return err
 		}
 		if due.ID != "" {
-			b.Answer(id, c.answer, "another receiver got the message after between %s and %s; the delivery reported a lease of %s", c.lease*9/10, c.lease*11/10, reported)
+			b.Answer(id, c.answer, TimedByRedelivery+" after between %s and %s; the delivery reported a lease of %s", c.lease*9/10, c.lease*11/10, reported)
 			return b.MustAck(ctx, other, &due)
 		}
 	}
@@ -101,20 +110,23 @@ func probeLeaseDefault(ctx context.Context, b *bench.Bench) error {
 	return nil
 }
 
-// receivePromptly publishes and receives a message, and returns when that Receive began. A receive
-// may be slow although a message waits (PS-F-603), so it tries further messages until one is prompt.
-func receivePromptly(ctx context.Context, b *bench.Bench, e bench.Endpoints) (d broker.Delivery, asked time.Time, err error) {
+// receivePromptly publishes and receives a message, and returns when that Receive began and the real
+// time that it took. A receive may be slow although a message waits (PS-F-603), so it tries further
+// messages until one is prompt.
+func receivePromptly(ctx context.Context, b *bench.Bench, e bench.Endpoints) (d broker.Delivery, asked time.Time, took time.Duration, err error) {
 	for attempt := 1; ; attempt++ {
 		if _, err := b.MustPublish(ctx, e.Pub, b.Message()); err != nil {
-			return d, asked, err
+			return d, asked, took, err
 		}
 		asked = b.Now()
+		start := time.Now()
 		d, err = b.MustReceive(ctx, e.Rcv)
+		took = time.Since(start)
 		if err != nil || isLeaseStartKnown(b, &d, asked) || attempt == bench.Attempts {
-			return d, asked, err
+			return d, asked, took, err
 		}
 		if err := b.MustAck(ctx, e.Rcv, &d); err != nil {
-			return d, asked, err
+			return d, asked, took, err
 		}
 	}
 }
