@@ -75,9 +75,10 @@ func TestOlderBoundaryPassesWithAWarning(t *testing.T) {
 		"a throttled batch":                 {claim: boundary.PublishBatchPartial, declared: "exact", observed: "smeared", reason: publish.RequestRefused, warning: "BUG"},
 		"a lease over a slow link":          {claim: boundary.DeliverLeaseAccuracy, declared: "exact", observed: "overstated", reason: deliver.OverSlowLink, warning: "miss this answer. Fix the adapter.\n"},
 		"a lease over a fast link":          {claim: boundary.DeliverLeaseAccuracy, declared: "exact", observed: "overstated"},
-		"a timed default lease":             {claim: boundary.DeliverLeaseDefault, declared: "10s", observed: "30s", reason: deliver.TimedByRedelivery, warning: "outdated"},
-		"a timed default, recent boundary":  {claim: boundary.DeliverLeaseDefault, declared: "10s", observed: "30s", reason: deliver.TimedByRedelivery, recent: true},
-		"a reported default lease":          {claim: boundary.DeliverLeaseDefault, declared: "10s", observed: "30s"},
+		"a longer default lease":            {claim: boundary.DeliverLeaseDefault, declared: "10s", observed: "30s", reason: deliver.LateRedelivery, warning: "outdated"},
+		"a longer default, recent boundary": {claim: boundary.DeliverLeaseDefault, declared: "10s", observed: "30s", reason: deliver.LateRedelivery, recent: true},
+		"a lease in a buffer":               {claim: boundary.DeliverLeaseClock, declared: "from-arrival", observed: "from-hand-over", warning: "outdated"},
+		"another default lease":             {claim: boundary.DeliverLeaseDefault, declared: "10s", observed: "30s"},
 		"a slow reconnect":                  {claim: boundary.SettleAfterReconnect, declared: "refused", observed: "takes-effect", warning: "outdated"},
 		"a slow reconnect, recent boundary": {claim: boundary.SettleAfterReconnect, declared: "refused", observed: "takes-effect", recent: true},
 	} {

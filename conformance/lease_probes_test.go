@@ -9,6 +9,7 @@ import (
 	"github.com/onceline/onceline/adapters/memory"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/boundary"
+	"github.com/onceline/onceline/conformance/report"
 	"github.com/onceline/onceline/internal/sleep"
 )
 
@@ -21,38 +22,72 @@ func TestDefaultLeaseWithAnAdvancedClock(t *testing.T) {
 	for _, c := range []struct {
 		name           string
 		lease, delay   time.Duration
+		understated    time.Duration // subtracted from the deadline that Receive reports
 		declared, want boundary.Answer
 	}{
-		{"correct", 30 * time.Second, 0, boundary.HalfMinute, boundary.HalfMinute},
-		{"correct, slow receiver", 30 * time.Second, time.Second, boundary.HalfMinute, boundary.HalfMinute},
-		{"shorter, slow receiver", 20 * time.Second, 300 * time.Millisecond, boundary.HalfMinute, boundary.Other},
-		{"shorter, very slow receiver", 24 * time.Second, 4 * time.Second, boundary.HalfMinute, ""},
-		{"longer", 20 * time.Second, 0, boundary.TenSeconds, boundary.Other},
-		{"next known default", 30 * time.Second, 0, boundary.TenSeconds, boundary.HalfMinute},
+		{name: "correct", lease: 30 * time.Second, declared: boundary.HalfMinute, want: boundary.HalfMinute},
+		{name: "correct, slow receiver", lease: 30 * time.Second, delay: time.Second, declared: boundary.HalfMinute, want: boundary.HalfMinute},
+		{name: "correct, near a known default", lease: 11500 * time.Millisecond, declared: boundary.Other, want: boundary.Other},
+		{name: "shorter, slow receiver", lease: 20 * time.Second, delay: 300 * time.Millisecond, declared: boundary.HalfMinute, want: boundary.Other},
+		{name: "shorter, very slow receiver", lease: 24 * time.Second, delay: 4 * time.Second, declared: boundary.HalfMinute},
+		{name: "a little longer", lease: 11500 * time.Millisecond, declared: boundary.TenSeconds, want: boundary.Other},
+		{name: "longer than reported", lease: 20 * time.Second, understated: 10 * time.Second, declared: boundary.TenSeconds, want: boundary.Other},
+		{name: "next known default", lease: 30 * time.Second, declared: boundary.TenSeconds, want: boundary.HalfMinute},
 	} {
-		q := slowReceives(1, math.MaxInt32, c.delay)
-		q.manualClock, q.clockRuns, q.declared = true, true, c.declared
+		q := quirks{manualClock: true, clockRuns: true, declared: c.declared}
 		q.ensure = func(e *broker.Entity) error {
 			e.Lease = c.lease
 			return nil
+		}
+		q.receive = func(ctx context.Context, r broker.Receiver, n int) ([]broker.Delivery, error) {
+			if !sleep.For(ctx, c.delay) {
+				return nil, ctx.Err()
+			}
+			ds, err := r.Receive(ctx, n)
+			for i := range ds {
+				ds[i].Lease = ds[i].Lease.Add(-c.understated)
+			}
+			return ds, err
 		}
 		t.Run(c.name, func(t *testing.T) { q.want(t, boundary.DeliverLeaseDefault, c.want) })
 	}
 }
 
-func TestSlowReceiverDoesNotHideALeaseThatRunsInABuffer(t *testing.T) {
-	const lease = 30 * time.Second
-	for delay, want := range map[time.Duration]boundary.Answer{
-		0: boundary.FromHandOver, 300 * time.Millisecond: boundary.FromHandOver, 10 * time.Second: "",
+func TestDefaultLeaseAllowsForOneSlowRedelivery(t *testing.T) {
+	q := quirks{manualClock: true, clockRuns: true, declared: boundary.HalfMinute}
+	q.receive = func(ctx context.Context, r broker.Receiver, n int) ([]broker.Delivery, error) {
+		ds, err := r.Receive(ctx, n)
+		if len(ds) > 0 && ds[0].Attempt.Number > 1 {
+			time.Sleep(5 * time.Second)
+		}
+		return ds, err
+	}
+	q.want(t, boundary.DeliverLeaseDefault, boundary.HalfMinute)
+}
+
+func TestLeaseThatRunsInABufferIsFoundWithAnAdvancedClock(t *testing.T) {
+	for _, c := range []struct {
+		name         string
+		lease, delay time.Duration
+		overstated   bool // the deadline is counted from the end of Receive
+		want         boundary.Answer
+	}{
+		{"overstated", 30 * time.Second, 0, true, boundary.FromHandOver},
+		{"overstated, slow receiver", 30 * time.Second, 300 * time.Millisecond, true, boundary.FromHandOver},
+		{"overstated, very slow receiver", 30 * time.Second, 10 * time.Second, true, ""},
+		{"short lease", time.Second, 0, false, boundary.FromHandOver},
+		{"short lease, slow receiver", time.Second, 100 * time.Millisecond, false, boundary.FromHandOver},
 	} {
-		q := quirks{manualClock: true, lease: lease, patience: 200 * time.Millisecond}
+		q := quirks{manualClock: true, lease: c.lease, patience: 200 * time.Millisecond}
 		var buffer []broker.Delivery
 		q.receive = func(ctx context.Context, r broker.Receiver, n int) ([]broker.Delivery, error) {
 			if ds := buffer; len(ds) > 0 {
-				buffer, ds[0].Lease = nil, ds[0].Lease.Add(lease/2) // counted from now
+				if buffer = nil; c.overstated {
+					ds[0].Lease = ds[0].Lease.Add(c.lease / 2)
+				}
 				return ds, nil
 			}
-			if !sleep.For(ctx, delay) {
+			if !sleep.For(ctx, c.delay) {
 				return nil, ctx.Err()
 			}
 			ds, err := r.Receive(ctx, n+1)
@@ -61,7 +96,7 @@ func TestSlowReceiverDoesNotHideALeaseThatRunsInABuffer(t *testing.T) {
 			}
 			return ds, err
 		}
-		t.Run(delay.String(), func(t *testing.T) { q.want(t, boundary.DeliverLeaseClock, want) })
+		t.Run(c.name, func(t *testing.T) { q.want(t, boundary.DeliverLeaseClock, c.want) })
 	}
 }
 
@@ -112,6 +147,20 @@ func TestLeaseProbesAllowForASlowReceiver(t *testing.T) {
 				want = ""
 			}
 			t.Run(c.name+"/"+delay.String(), func(t *testing.T) { q.want(t, c.claim, want, c.options...) })
+		}
+	}
+}
+
+func TestOlderBoundaryGetsAWarningIfSlowReceiversHidItsDefaultLease(t *testing.T) {
+	for delay, want := range map[time.Duration]report.Verdict{0: report.Weaker, 300 * time.Millisecond: report.Deviates} {
+		q := slowReceives(1, math.MaxInt32, delay)
+		q.manualClock, q.declared = true, boundary.HalfMinute
+		q.ensure = func(e *broker.Entity) error {
+			e.Lease = 20 * time.Second
+			return nil
+		}
+		if f := q.test(t, boundary.DeliverLeaseDefault); f.Verdict != want {
+			t.Errorf("with a delay of %s, the claim is %s, want %s: %s", delay, f.Verdict, want, f.Reason)
 		}
 	}
 }

@@ -62,6 +62,7 @@ var mistakes = []struct {
 	now   []boundary.Answer
 }{
 	{boundary.DeliverLeaseDefault, boundary.Other, []boundary.Answer{boundary.TenSeconds, boundary.HalfMinute, boundary.OneMinute, boundary.HalfHour}},
+	{boundary.DeliverLeaseClock, boundary.FromArrival, []boundary.Answer{boundary.FromHandOver}},
 	{boundary.DeliverRedeliverExpiry, boundary.Early, []boundary.Answer{boundary.NoLease}},
 	{boundary.SettleAfterReconnect, boundary.Refused, []boundary.Answer{boundary.TakesEffect}},
 	{boundary.SettleAfterReconnect, boundary.ClaimedLost, []boundary.Answer{boundary.Refused}},
@@ -93,8 +94,9 @@ func isOutdated(t *Target, f report.Finding) bool {
 		// The probe used only a fast link.
 		return strings.HasPrefix(f.Reason, deliver.OverSlowLink)
 	case boundary.DeliverLeaseDefault:
-		// With a manual clock, the probe could wait for the declared default until another lease had ended.
-		if strings.HasPrefix(f.Reason, deliver.TimedByRedelivery) {
+		// The probe could advance a manual clock ahead of a slow receiver, or wait for the declared
+		// default until a longer lease had ended.
+		if strings.HasPrefix(f.Reason, deliver.WithSlowReceivers) || strings.HasPrefix(f.Reason, deliver.LateRedelivery) {
 			return !isRecent
 		}
 	}

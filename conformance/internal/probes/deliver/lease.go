@@ -89,7 +89,14 @@ func timeRedelivery(ctx context.Context, b *bench.Bench, r broker.Receiver, id s
 	} else {
 		due = due.Add(2 * patience) // allow for a busy machine
 	}
-	if arrivesBy(deadline.Add(-tick), lease/8, patience/2) || arrivesBy(due, slack, b.LongWait()+lag) {
+	if arrivesBy(deadline.Add(-tick), lease/8, patience/2) {
+		return w, err
+	}
+	// The slack is half of a short lease, so one step to due would time the redelivery too late.
+	if b.Instance.Advance != nil && arrivesBy(deadline.Add(lease/8), lease/8, lag+patience/2) {
+		return w, err
+	}
+	if arrivesBy(due, slack, b.LongWait()+lag) {
 		return w, err
 	}
 

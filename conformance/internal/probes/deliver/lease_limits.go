@@ -23,8 +23,11 @@ var defaultLeases = []struct {
 	{30 * time.Minute, boundary.HalfHour},
 }
 
-// TimedByRedelivery begins the reason of a default lease that was measured with a manual clock.
-const TimedByRedelivery = "another receiver got the message"
+// These begin the reasons of the default leases that v0.6.0's probe could mistake for the declared one.
+const (
+	LateRedelivery    = "another receiver got the message only after"
+	WithSlowReceivers = "with slow receivers, "
+)
 
 var leaseDefaultProbe = bench.Probe{
 	Name: "lease-default", Run: bench.OnOnePartition(probeLeaseDefault),
@@ -71,37 +74,60 @@ func probeLeaseDefault(ctx context.Context, b *bench.Bench) error {
 		b.Answer(id, answerForDefaultLease(reported), "the delivery reports a lease of %s; the probe did not wait for it to end", reported)
 		return nil
 	}
+	return timeDefaultLease(ctx, b, e, d.ID, asked, reported, took)
+}
+
+// timeDefaultLease advances the clock to each known default in turn, until a second receiver gets
+// the message. Its first Receive began at asked, reported a lease, and needed the real time took.
+func timeDefaultLease(ctx context.Context, b *bench.Bench, e bench.Endpoints, message string, asked time.Time, reported, took time.Duration) error {
+	const id = boundary.DeliverLeaseDefault
 	other, err := b.NewReceiver(ctx)
 	if err != nil {
 		return err
 	}
+	lag := max(2*took, 50*time.Millisecond)
 	for _, c := range defaultLeases {
-		last := b.Patience() / 2
-		// An expected redelivery may take several round trips. If the delivery reports a longer
-		// lease, that one could end during a long wait, because an emulator's clock keeps running.
-		if c.answer == b.Target.Boundary.Entries[id].Declared && reported < c.lease*11/10 {
-			last = b.LongWait()
-		}
-		before, at, err := receiveUntil(ctx, b, other, d.ID, asked.Add(c.lease*9/10), c.lease, max(2*took, 50*time.Millisecond))
+		shortest, longest := c.lease*9/10, c.lease*11/10
+		before, at, err := receiveUntil(ctx, b, other, message, asked.Add(shortest), c.lease, lag)
 		if err != nil {
 			return err
 		}
 		if before.ID != "" {
-			if after := at.Sub(asked); after < c.lease {
-				b.Answer(id, boundary.Other, TimedByRedelivery+" within %s; the delivery reported a lease of %s", after.Round(tick), reported)
-			} else {
+			const early = "another receiver got the message within %s; the delivery reported a lease of %s"
+			switch after := at.Sub(asked).Round(tick); {
+			case after >= c.lease:
 				b.NotVerifiable(id, bench.Inconclusive+"the receivers were too slow to show whether the lease ended before %s; use an idle machine", c.lease)
+			case took > pollWait:
+				b.Answer(id, boundary.Other, WithSlowReceivers+early, after, reported)
+			default:
+				b.Answer(id, boundary.Other, early, after, reported)
 			}
 			return b.MustAck(ctx, other, &before)
 		}
-		due, _, err := receiveUntil(ctx, b, other, d.ID, asked.Add(c.lease*11/10), c.lease, last)
+
+		last := b.Patience() / 2
+		if c.answer == b.Target.Boundary.Entries[id].Declared {
+			last = b.LongWait() // an expected redelivery may take several round trips
+		}
+		due, at, err := receiveUntil(ctx, b, other, message, asked.Add(longest), c.lease, last)
 		if err != nil {
 			return err
 		}
-		if due.ID != "" {
-			b.Answer(id, c.answer, TimedByRedelivery+" after between %s and %s; the delivery reported a lease of %s", c.lease*9/10, c.lease*11/10, reported)
-			return b.MustAck(ctx, other, &due)
+		if due.ID == "" {
+			continue
 		}
+
+		// An emulator's clock keeps running during that wait, so a longer lease can end in it.
+		latest := longest + lag
+		if reported < longest {
+			latest += bench.Slack(c.lease) // allow for a busy machine
+		}
+		if after := at.Sub(asked).Round(tick); after > latest {
+			b.Answer(id, answerForDefaultLease(after), LateRedelivery+" %s; the delivery reported a lease of %s", after, reported)
+		} else {
+			b.Answer(id, c.answer, "another receiver got the message after between %s and %s; the delivery reported a lease of %s", shortest, max(longest, after), reported)
+		}
+		return b.MustAck(ctx, other, &due)
 	}
 	if err := b.CheckAlive(ctx, e.Pub, other); err != nil {
 		return err
