@@ -82,7 +82,8 @@ func TestLeaseThatRunsInABufferIsFoundWithAnAdvancedClock(t *testing.T) {
 		var buffer []broker.Delivery
 		q.receive = func(ctx context.Context, r broker.Receiver, n int) ([]broker.Delivery, error) {
 			if ds := buffer; len(ds) > 0 {
-				if buffer = nil; c.overstated {
+				buffer = nil
+				if c.overstated {
 					ds[0].Lease = ds[0].Lease.Add(c.lease / 2)
 				}
 				return ds, nil
