@@ -16,6 +16,7 @@ import (
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/adapters/kafka/internal/client"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/testing/testnet"
 )
 
 func TestURLRoundTrip(t *testing.T) {
@@ -139,9 +140,7 @@ func TestURLCredentials(t *testing.T) {
 
 func TestDialUnreachable(t *testing.T) {
 	t.Parallel()
-	c, _ := cluster(t, 0)
-	addr := c.ListenAddrs()[0]
-	c.Close()
+	addr := testnet.Refusing(t)
 	begun := time.Now()
 	_, err := Dial(at.Context(t, 300*time.Millisecond), "kafka://"+addr)
 	if !errors.Is(err, broker.ErrUnavailable) || time.Since(begun) >= sdkTimeout {

@@ -3,6 +3,7 @@ package httpcall_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -15,6 +16,7 @@ import (
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
 	"github.com/onceline/onceline/dedup/httpcall"
+	"github.com/onceline/onceline/internal/testing/testnet"
 )
 
 // TestTransportInProgress: a provider that says 409 while the attempt before, under the
@@ -84,7 +86,7 @@ func TestTransportInProgress(t *testing.T) {
 // connection ends without an answer. If it finds nobody then, its error is of the second
 // attempt, and says nothing of the first, which may have been a payment.
 func TestTransportLostThenDown(t *testing.T) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", testnet.Port(t)))
 	if err != nil {
 		t.Fatal(err)
 	}
