@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
@@ -45,6 +46,7 @@ func TestOutageShowsInHealth(t *testing.T) {
 				c := dialVirtual(t, v, Queues(kind))
 				r := at.OpenReceiver(t, c, rabbittest.Entity(t, c).Subscription)
 				errs := at.WatchErrors(t, r)
+				synctest.Wait() // a stream receiver dials in the background, and that connection could outlive the restart
 				v.Down.Store(true)
 				v.Restart(true)
 				v.Streams.Restart(true)
