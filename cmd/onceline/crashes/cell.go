@@ -211,10 +211,7 @@ func (r *cellRun) runRound(ctx context.Context, n int) error {
 	}
 	t := &trigger{ID: ids[len(ids)/3], Point: r.Point, Round: n}
 	r.main.sendCommand(command{Trigger: t})
-	if err := r.broker.publish(ctx, msgs); err != nil {
-		return err
-	}
-	disturbed := false
+	published, disturbed := false, false
 	for !disturbed || !r.allHandled(ids) {
 		e, err := r.nextEventBefore(ctx, time.Now().Add(2*brokerLease))
 		// If no event arrives, check the database again. A killed consumer's commit
@@ -226,6 +223,9 @@ func (r *cellRun) runRound(ctx context.Context, n int) error {
 			continue
 		}
 		if err != nil {
+			if !published {
+				return fmt.Errorf("%w; %s did not confirm its crash point", err, r.main.name)
+			}
 			if missing := r.unhandledIDs(ids); len(missing) > 0 {
 				return fmt.Errorf("%w; messages not yet handled: %s", err, strings.Join(missing, ", "))
 			}
@@ -235,8 +235,14 @@ func (r *cellRun) runRound(ctx context.Context, n int) error {
 			return err
 		}
 		switch {
+		case e.Event == armed && e.ID == t.ID && !published:
+			// A consumer that got the messages before its trigger could pass the crash point.
+			if err := r.broker.publish(ctx, msgs); err != nil {
+				return err
+			}
+			published = true
 		case e.Event == at || e.Event == passing:
-			if disturbed { // the replacement consumer reached its trigger late
+			if disturbed || !published { // the replacement consumer reached its trigger late
 				e.from.sendCommand(command{Seq: e.Seq, Do: goOn})
 				continue
 			}

@@ -135,6 +135,8 @@ func runServiceCell(t *testing.T, s *server, db *dedup.DB, d Disturbance, step s
 		} else {
 			r.main.sendCommand(command{Trigger: target})
 		}
+		_, err = r.waitForEvent(ctx, func(e event) bool { return e.Event == armed })
+		check(err)
 
 		var msgs []broker.Message
 		for _, kind := range serviceEvents {

@@ -40,6 +40,7 @@ type trigger struct {
 // The events that a consumer reports, each as one line of JSON.
 const (
 	ready   = "ready"
+	armed   = "armed"   // it has set the trigger of a command
 	at      = "at"      // it has reached its trigger, and waits for a command
 	passing = "passing" // it is passing its trigger, and waits for a command afterwards
 	effect  = "effect"  // it requests an external effect, and waits for the reply

@@ -103,6 +103,7 @@ func (w *worker) readCommands() {
 		w.mu.Lock()
 		if c.Trigger != nil {
 			w.trigger = c.Trigger
+			w.sendEvent(event{Event: armed, ID: c.Trigger.ID}) // under the lock, so that it precedes "at"
 		}
 		if answer := w.answers[c.Seq]; answer != nil {
 			delete(w.answers, c.Seq)
