@@ -44,7 +44,8 @@ PostgreSQL, MariaDB and Redis (or Valkey) are started on private ports if they a
 Stores without a server are skipped, unless --require names the server.
 
 Exit codes: 0 every store kept its guarantee; 1 a store did not, or a wrong store went undetected;
-2 a wrong command line; 3 the run failed or was interrupted, or a required server is missing.`,
+2 a wrong command line; 3 the run failed or was interrupted, a required server is missing, or no
+selected cell could run.`,
 		Example: `  onceline crashes
   onceline crashes --store 'sqlite*' --broker nats
   onceline crashes --store 'postgres inbox' --what kill,freeze --point 'in commit'
