@@ -171,9 +171,10 @@ type Instance struct {
 	// CreateWithHistory creates a topic that keeps settled messages. Set it if Ensure can't create
 	// such a topic, so that the suite can still check that a replay skips no message.
 	CreateWithHistory func(ctx context.Context, topic string) error
-	// Advance moves the broker's clock. If it is nil, probes wait in real time.
+	// Advance moves the broker's clock. If it is nil, probes wait in real time. The adapter must
+	// report its leases on that clock, and implement driver.Clock.
 	Advance func(d time.Duration)
-	// Now reads the broker's clock. Default time.Now.
+	// Now reads the broker's clock. Default time.Now, so set it if Advance moves another clock.
 	Now func() time.Time
 	// Fill limits e, which Ensure created on c, to one message, so that the broker refuses
 	// a second. If Fill is nil, the suite injects a [PushBack] fault.
