@@ -53,6 +53,55 @@ func TestDefaultLeaseWithAnAdvancedClock(t *testing.T) {
 	}
 }
 
+func TestDefaultLeaseAllowsForTheSlowStartOfEachReceiver(t *testing.T) {
+	for lease, want := range map[time.Duration]boundary.Answer{2 * time.Second: boundary.Other, 8 * time.Second: boundary.Other, 10 * time.Second: boundary.TenSeconds} {
+		for _, delay := range []time.Duration{300 * time.Millisecond, time.Second, 3 * time.Second} {
+			q := quirks{manualClock: true, clockRuns: true, declared: boundary.TenSeconds}
+			q.ensure = func(e *broker.Entity) error {
+				e.Lease = lease
+				return nil
+			}
+			readyAt := map[broker.Receiver]time.Time{}
+			q.receive = func(ctx context.Context, r broker.Receiver, n int) ([]broker.Delivery, error) {
+				if readyAt[r].IsZero() {
+					readyAt[r] = time.Now().Add(delay)
+				}
+				if !sleep.For(ctx, time.Until(readyAt[r])) {
+					return nil, ctx.Err()
+				}
+				return r.Receive(ctx, n)
+			}
+			t.Run(lease.String()+"/"+delay.String(), func(t *testing.T) { q.want(t, boundary.DeliverLeaseDefault, want) })
+		}
+	}
+}
+
+func TestShorterDefaultLeaseIsFoundIfEachReceiversFirstResponseIsSlow(t *testing.T) {
+	q := quirks{manualClock: true, clockRuns: true, declared: boundary.HalfMinute}
+	q.ensure = func(e *broker.Entity) error {
+		e.Lease = 15 * time.Second
+		return nil
+	}
+	hasReceived := map[broker.Receiver]bool{}
+	var inFlight []broker.Delivery
+	var arrival time.Time
+	q.receive = func(ctx context.Context, r broker.Receiver, n int) (ds []broker.Delivery, err error) {
+		if inFlight == nil {
+			if ds, err = r.Receive(ctx, n); len(ds) == 0 || hasReceived[r] {
+				return ds, err
+			}
+			hasReceived[r] = true
+			inFlight, arrival = ds, time.Now().Add(1500*time.Millisecond)
+		}
+		if !sleep.For(ctx, time.Until(arrival)) {
+			return nil, ctx.Err()
+		}
+		ds, inFlight = inFlight, nil
+		return ds, nil
+	}
+	q.want(t, boundary.DeliverLeaseDefault, boundary.Other)
+}
+
 func TestDefaultLeaseAllowsForOneSlowRedelivery(t *testing.T) {
 	q := quirks{manualClock: true, clockRuns: true, declared: boundary.HalfMinute}
 	q.receive = func(ctx context.Context, r broker.Receiver, n int) ([]broker.Delivery, error) {

@@ -56,14 +56,14 @@ func probeLeaseDefault(ctx context.Context, b *bench.Bench) error {
 	if err != nil {
 		return err
 	}
-	d, asked, took, err := receivePromptly(ctx, b, e)
+	d, err := receivePromptly(ctx, b, e)
 	if err != nil {
 		return err
 	}
-	if !isLeaseStartKnown(b, &d, asked) {
+	if !isLeaseStartKnown(b, &d.Delivery, d.asked) {
 		defer bench.DiscardIfUndeclared(b, id, "every Receive took too long to show when the lease began")
 	}
-	reported := d.Lease.Sub(asked).Round(tick)
+	reported := d.reportedLease()
 	switch {
 	case b.Target.Lease == 0 && d.Lease.IsZero():
 		b.Answer(id, boundary.NoLease, "the delivery has no deadline")
@@ -74,42 +74,62 @@ func probeLeaseDefault(ctx context.Context, b *bench.Bench) error {
 		b.Answer(id, answerForDefaultLease(reported), "the delivery reports a lease of %s; the probe did not wait for it to end", reported)
 		return nil
 	}
-	return timeDefaultLease(ctx, b, e, d.ID, asked, reported, took)
+	return timeDefaultLease(ctx, b, e, d)
 }
 
 // timeDefaultLease advances the clock to each known default in turn, until a second receiver gets
-// the message. Its first Receive began at asked, reported a lease, and needed the real time took.
-func timeDefaultLease(ctx context.Context, b *bench.Bench, e bench.Endpoints, message string, asked time.Time, reported, took time.Duration) error {
+// the message of d.
+func timeDefaultLease(ctx context.Context, b *bench.Bench, e bench.Endpoints, d timedDelivery) error {
 	const id = boundary.DeliverLeaseDefault
 	other, err := b.NewReceiver(ctx)
 	if err != nil {
 		return err
 	}
-	lag := max(2*took, 50*time.Millisecond)
-	for _, c := range defaultLeases {
-		shortest, longest := c.lease*9/10, c.lease*11/10
-		before, at, err := receiveUntil(ctx, b, other, message, asked.Add(shortest), c.lease, lag)
+	asked, reported := d.asked, d.reportedLease()
+	answerEarly := func(redelivery broker.Delivery, at time.Time, known time.Duration) error {
+		const early = "another receiver got the message within %s; the delivery reported a lease of %s"
+		switch after := at.Sub(asked).Round(tick); {
+		case after >= known:
+			b.NotVerifiable(id, bench.Inconclusive+"the receivers were too slow to show whether the lease ended before %s; use an idle machine", known)
+		case d.firstTook > pollWait || d.took > pollWait:
+			b.Answer(id, boundary.Other, WithSlowReceivers+early, after, reported)
+		default:
+			b.Answer(id, boundary.Other, early, after, reported)
+		}
+		return b.MustAck(ctx, other, &redelivery)
+	}
+
+	// If the first receiver started slowly, the second may too. Let it start before the clock advances.
+	if startUp := d.firstTook - d.took; startUp > 0 {
+		before, at, err := receiveUntil(ctx, b, other, d.ID, asked, 0, 2*startUp)
 		if err != nil {
 			return err
 		}
 		if before.ID != "" {
-			const early = "another receiver got the message within %s; the delivery reported a lease of %s"
-			switch after := at.Sub(asked).Round(tick); {
-			case after >= c.lease:
-				b.NotVerifiable(id, bench.Inconclusive+"the receivers were too slow to show whether the lease ended before %s; use an idle machine", c.lease)
-			case took > pollWait:
-				b.Answer(id, boundary.Other, WithSlowReceivers+early, after, reported)
-			default:
-				b.Answer(id, boundary.Other, early, after, reported)
-			}
-			return b.MustAck(ctx, other, &before)
+			return answerEarly(before, at, defaultLeases[0].lease*9/10)
+		}
+	}
+
+	lag := max(2*d.took, 50*time.Millisecond)
+	for _, c := range defaultLeases {
+		shortest, longest := c.lease*9/10, c.lease*11/10
+		pause := lag
+		if reported < shortest { // a redelivery is due, and may be as slow as the first delivery
+			pause = max(lag, 2*d.firstTook)
+		}
+		before, at, err := receiveUntil(ctx, b, other, d.ID, asked.Add(shortest), c.lease, pause)
+		if err != nil {
+			return err
+		}
+		if before.ID != "" {
+			return answerEarly(before, at, c.lease)
 		}
 
 		last := b.Patience() / 2
 		if c.answer == b.Target.Boundary.Entries[id].Declared {
 			last = b.LongWait() // an expected redelivery may take several round trips
 		}
-		due, at, err := receiveUntil(ctx, b, other, message, asked.Add(longest), c.lease, last)
+		due, at, err := receiveUntil(ctx, b, other, d.ID, asked.Add(longest), c.lease, last)
 		if err != nil {
 			return err
 		}
@@ -136,23 +156,35 @@ func timeDefaultLease(ctx context.Context, b *bench.Bench, e bench.Endpoints, me
 	return nil
 }
 
-// receivePromptly publishes and receives a message, and returns when that Receive began and the real
-// time that it took. A receive may be slow although a message waits (PS-F-603), so it tries further
-// messages until one is prompt.
-func receivePromptly(ctx context.Context, b *bench.Bench, e bench.Endpoints) (d broker.Delivery, asked time.Time, took time.Duration, err error) {
+// timedDelivery is the result of receivePromptly.
+type timedDelivery struct {
+	broker.Delivery
+	asked     time.Time     // when its Receive began, on the broker's clock
+	took      time.Duration // the real time that its Receive needed
+	firstTook time.Duration // the real time that the receiver's first Receive needed
+}
+
+func (d timedDelivery) reportedLease() time.Duration { return d.Lease.Sub(d.asked).Round(tick) }
+
+// receivePromptly publishes and receives a message. A receive may be slow although a message waits
+// (PS-F-603), so it tries further messages until one is prompt.
+func receivePromptly(ctx context.Context, b *bench.Bench, e bench.Endpoints) (d timedDelivery, err error) {
 	for attempt := 1; ; attempt++ {
 		if _, err := b.MustPublish(ctx, e.Pub, b.Message()); err != nil {
-			return d, asked, took, err
+			return d, err
 		}
-		asked = b.Now()
+		d.asked = b.Now()
 		start := time.Now()
-		d, err = b.MustReceive(ctx, e.Rcv)
-		took = time.Since(start)
-		if err != nil || isLeaseStartKnown(b, &d, asked) || attempt == bench.Attempts {
-			return d, asked, took, err
+		d.Delivery, err = b.MustReceive(ctx, e.Rcv)
+		d.took = time.Since(start)
+		if attempt == 1 {
+			d.firstTook = d.took
 		}
-		if err := b.MustAck(ctx, e.Rcv, &d); err != nil {
-			return d, asked, took, err
+		if err != nil || isLeaseStartKnown(b, &d.Delivery, d.asked) || attempt == bench.Attempts {
+			return d, err
+		}
+		if err := b.MustAck(ctx, e.Rcv, &d.Delivery); err != nil {
+			return d, err
 		}
 	}
 }
