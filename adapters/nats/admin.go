@@ -191,7 +191,7 @@ func (c *conn) ensureStream(ctx context.Context, e broker.Entity, name string) (
 		})
 		switch {
 		case err == nil:
-			return s.CachedInfo().Config, c.checkStream(ctx, s.CachedInfo().Config, e, broker.ErrUnsupported)
+			return s.CachedInfo().Config, c.checkNewStream(ctx, s.CachedInfo().Config, e)
 		case hasCode(err, codeMaxBytesRequired):
 			return none, wrapError(ctx, err, "ensure %s: create stream %s: set max-bytes in the URL; with retention=interest, a full stream then refuses new messages instead of removing unread ones", e.Topic, want.Name)
 		case hasCode(err, codeStorageExceeded), hasCode(err, codeMemoryExceeded):
@@ -214,6 +214,21 @@ func (c *conn) ensureStream(ctx context.Context, e broker.Entity, name string) (
 				"ensure %s: stream %s has subjects %v, not the requested %v", e.Topic, want.Name, has.Subjects, want.Subjects)
 		}
 	}
+}
+
+// checkNewStream is checkStream for a stream that was just created. It also checks that publishers
+// and receivers can find the stream, because a cluster may confirm it earlier (NATS-F-822).
+func (c *conn) checkNewStream(ctx context.Context, cfg jetstream.StreamConfig, e broker.Entity) error {
+	if err := c.checkStream(ctx, cfg, e, broker.ErrUnsupported); err != nil {
+		return err
+	}
+	switch _, err := c.streamOf(ctx, e.Topic); {
+	case errors.Is(err, jetstream.ErrStreamNotFound):
+		return broker.Errorf(broker.ErrUnavailable, errNotVisible, "ensure %s: create stream %s", e.Topic, cfg.Name)
+	case err != nil:
+		return wrapError(ctx, err, "ensure %s: look up its new stream", e.Topic)
+	}
+	return nil
 }
 
 func (c *conn) streamConfig(e broker.Entity, name string) jetstream.StreamConfig {
