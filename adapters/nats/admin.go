@@ -27,13 +27,15 @@ const (
 	metaRetains       = "onceline-retains"    // on a dead-letter stream that has limits in place of interest retention
 )
 
-// visibilityWait is how long Ensure waits until lookups find a new stream or consumer. A server that
-// has not started its replica yet responds that the entity doesn't exist (NATS-F-603).
+// visibilityWait is how long Ensure waits until lookups find a new stream or consumer, and until a
+// new stream has a leader. A server that has not started its replica yet responds that the entity
+// doesn't exist (NATS-F-603).
 const visibilityWait = 5 * time.Second
 
 // After these errors, Ensure starts again.
 var (
 	errNotVisible    = errors.New("it exists, but a lookup doesn't find it yet")
+	errNoLeader      = errors.New("it has no leader yet")
 	errStreamChanged = errors.New("its stream was reduced to one replica")
 )
 
@@ -55,7 +57,7 @@ func (c *conn) Ensure(ctx context.Context, e broker.Entity) error {
 	const pause = 100 * time.Millisecond
 	for waited := time.Duration(0); ; waited += pause {
 		err := c.ensureOnce(ctx, e, stream, consumer)
-		isTransient := errors.Is(err, broker.ErrNotFound) || errors.Is(err, errNotVisible) || errors.Is(err, errStreamChanged)
+		isTransient := errors.Is(err, broker.ErrNotFound) || errors.Is(err, errNotVisible) || errors.Is(err, errNoLeader) || errors.Is(err, errStreamChanged)
 		if !isTransient || waited >= visibilityWait {
 			return err
 		}
@@ -172,13 +174,14 @@ func (c *conn) ensureStream(ctx context.Context, e broker.Entity, name string) (
 	}
 	var lookupErr error // result of the lookup by name that follows a conflict
 	for try := 0; ; try++ {
-		has, err := c.streamConfigOf(ctx, e.Topic)
+		found, err := c.streamInfoOf(ctx, e.Topic)
+		has := found.Config
 		switch {
 		case err == nil && name != "" && has.Name != name:
 			return none, broker.Errorf(broker.ErrConflict, nil,
 				"ensure %s: the topic is in stream %s, but the subscription names stream %s; Entity.Group works with any stream", e.Topic, has.Name, name)
 		case err == nil:
-			return has, c.checkStream(ctx, has, e, broker.ErrConflict)
+			return has, cmp.Or(c.checkStream(ctx, has, e, broker.ErrConflict), checkElected(found, e))
 		case !errors.Is(err, jetstream.ErrStreamNotFound):
 			return none, wrapError(ctx, err, "ensure %s: look up its stream", e.Topic)
 		}
@@ -216,17 +219,29 @@ func (c *conn) ensureStream(ctx context.Context, e broker.Entity, name string) (
 	}
 }
 
-// checkNewStream is checkStream for a stream that was just created. It also checks that publishers
-// and receivers can find the stream, because a cluster may confirm it earlier (NATS-F-822).
+// checkNewStream is checkStream for a stream that was just created. It also repeats the lookups of a
+// publisher, because a cluster may confirm a stream before they find it (NATS-F-822).
 func (c *conn) checkNewStream(ctx context.Context, cfg jetstream.StreamConfig, e broker.Entity) error {
 	if err := c.checkStream(ctx, cfg, e, broker.ErrUnsupported); err != nil {
 		return err
 	}
-	switch _, err := c.streamOf(ctx, e.Topic); {
+	switch found, err := c.streamInfoOf(ctx, e.Topic); {
+	case err == nil:
+		return checkElected(found, e)
 	case errors.Is(err, jetstream.ErrStreamNotFound):
 		return broker.Errorf(broker.ErrUnavailable, errNotVisible, "ensure %s: create stream %s", e.Topic, cfg.Name)
-	case err != nil:
+	case c.lookupDenied(err):
+		return nil
+	default:
 		return wrapError(ctx, err, "ensure %s: look up its new stream", e.Topic)
+	}
+}
+
+// checkElected returns an error if a new stream awaits its first leader, and so can't store messages
+// yet (NATS-F-822). An older stream without a leader has an outage, which doesn't fail Ensure.
+func checkElected(s jetstream.StreamInfo, e broker.Entity) error {
+	if s.Cluster != nil && s.Cluster.Leader == "" && s.TimeStamp.Sub(s.Created) < startWait {
+		return broker.Errorf(broker.ErrUnavailable, errNoLeader, "ensure %s: stream %s", e.Topic, s.Config.Name)
 	}
 	return nil
 }

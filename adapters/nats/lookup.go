@@ -99,13 +99,23 @@ func (c *conn) getMessage(ctx context.Context, s jetstream.Stream, sequence uint
 	return queryAPI(ctx, c, api+cfg.Name, func(ctx context.Context) (*jetstream.RawStreamMsg, error) { return s.GetMsg(ctx, sequence, opts...) })
 }
 
-// streamConfigOf returns the settings of the stream that captures a topic.
-func (c *conn) streamConfigOf(ctx context.Context, topic string) (jetstream.StreamConfig, error) {
+// streamInfoOf returns the settings and the state of the stream that captures a topic.
+func (c *conn) streamInfoOf(ctx context.Context, topic string) (jetstream.StreamInfo, error) {
 	name, err := c.streamOf(ctx, topic)
 	if err != nil {
-		return jetstream.StreamConfig{}, err
+		return jetstream.StreamInfo{}, err
 	}
-	return c.lookUpStream(ctx, name)
+	s, err := c.stream(ctx, name)
+	if err != nil {
+		return jetstream.StreamInfo{}, err
+	}
+	return *s.CachedInfo(), nil
+}
+
+// streamConfigOf returns the settings of the stream that captures a topic.
+func (c *conn) streamConfigOf(ctx context.Context, topic string) (jetstream.StreamConfig, error) {
+	s, err := c.streamInfoOf(ctx, topic)
+	return s.Config, err
 }
 
 // lookupDenied reports whether err means that the user lacks permission for a

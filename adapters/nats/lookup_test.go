@@ -10,6 +10,9 @@ import (
 	"testing"
 	"time"
 
+	natsgo "github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/internal/bubbletest"
@@ -134,6 +137,64 @@ func TestEnsureWaitsUntilANewStreamIsListed(t *testing.T) {
 		t.Run(topic+" is never listed", func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
 				at.WantErr(t, dial(t, topic, time.Hour).Ensure(at.Context(t, time.Minute), e), broker.ErrUnavailable)
+			})
+		})
+	}
+}
+
+// editedStreams passes the result of each lookup of a stream to edit.
+type editedStreams struct {
+	jetstream.JetStream
+	edit func(*jetstream.StreamInfo) error
+}
+
+func (l editedStreams) Stream(ctx context.Context, name string) (jetstream.Stream, error) {
+	s, err := l.JetStream.Stream(ctx, name)
+	if err == nil {
+		err = l.edit(s.CachedInfo())
+	}
+	return s, err
+}
+
+// A client that repeats another client's create gets its response before the stream runs (NATS-F-822).
+func TestEnsureWaitsUntilANewStreamHasStarted(t *testing.T) {
+	const startsAfter = visibilityWait / 2
+	leaderless := func(s *jetstream.StreamInfo) error { s.Cluster = &jetstream.ClusterInfo{}; return nil }
+	for name, test := range map[string]struct {
+		exists bool
+		age    time.Duration
+		edit   func(*jetstream.StreamInfo) error
+		waits  bool
+	}{
+		"created, not found":        {edit: func(*jetstream.StreamInfo) error { return jetstream.ErrStreamNotFound }, waits: true},
+		"created, lookup denied":    {edit: func(*jetstream.StreamInfo) error { return natsgo.ErrPermissionViolation }},
+		"created, without a leader": {edit: leaderless, waits: true},
+		"new, without a leader":     {exists: true, edit: leaderless, waits: true},
+		"old, without a leader":     {exists: true, age: startWait, edit: leaderless},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				network := new(memnet.Network)
+				c := dialTo(t, virtualServer(t, network).URL(), Dialer(network.DialContext))
+				ctx, e := at.Context(t, time.Minute), broker.Entity{Topic: "orders"}
+				if test.exists {
+					if err := c.Ensure(ctx, e); err != nil {
+						t.Fatal(err)
+					}
+					time.Sleep(test.age)
+				}
+
+				began := time.Now()
+				connOf(t, c).js = editedStreams{connOf(t, c).js, func(s *jetstream.StreamInfo) error {
+					if time.Since(began) >= startsAfter {
+						return nil
+					}
+					return test.edit(s)
+				}}
+				err := c.Ensure(ctx, e)
+				if waited := time.Since(began) >= startsAfter; err != nil || waited != test.waits {
+					t.Errorf("Ensure returned %v after %s; want it to wait: %v", err, time.Since(began), test.waits)
+				}
 			})
 		})
 	}
