@@ -154,6 +154,7 @@ func TestStoredEventsWithoutAHandlerAreReported(t *testing.T) {
 		const report = "orders/billing has stored events that have been due"
 		old := y.start(failUntil(new(atomic.Bool)))
 		y.publish(old, "a-0", "a-1")
+		y.awaitRows(2, waitingRows) // otherwise the other replica could send the events before the group exists
 
 		other := y.open()
 		onceline.NewTopic[string](other, "orders", onceline.Ordered()).Handle("invoicing", succeed)
