@@ -32,6 +32,9 @@ const (
 // doesn't exist (NATS-F-603).
 const visibilityWait = 5 * time.Second
 
+// visibilityPause is the time between two attempts during that wait.
+const visibilityPause = 100 * time.Millisecond
+
 // After these errors, Ensure starts again.
 var (
 	errNotVisible    = errors.New("it exists, but a lookup doesn't find it yet")
@@ -54,14 +57,13 @@ func (c *conn) Ensure(ctx context.Context, e broker.Entity) error {
 	ctx, done := c.whileConnected(ctx)
 	defer done()
 
-	const pause = 100 * time.Millisecond
-	for waited := time.Duration(0); ; waited += pause {
+	for waited := time.Duration(0); ; waited += visibilityPause {
 		err := c.ensureOnce(ctx, e, stream, consumer)
 		isTransient := errors.Is(err, broker.ErrNotFound) || errors.Is(err, errNotVisible) || errors.Is(err, errNoLeader) || errors.Is(err, errStreamChanged)
 		if !isTransient || waited >= visibilityWait {
 			return err
 		}
-		if !sleep.For(ctx, pause) {
+		if !sleep.For(ctx, visibilityPause) {
 			return broker.Errorf(broker.ErrUnavailable, context.Cause(ctx), "%v", err)
 		}
 	}
@@ -430,5 +432,22 @@ func (c *conn) deleteStream(ctx context.Context, topic string) error {
 	}
 	name := s.Name
 	_, err = queryAPI(ctx, c, "STREAM.DELETE."+name, func(ctx context.Context) (any, error) { return nil, c.js.DeleteStream(ctx, name) })
+	if err == nil {
+		c.awaitUnlisted(ctx, topic, name)
+	}
 	return err
+}
+
+// awaitUnlisted waits until a lookup no longer finds a deleted stream. Until then, Ensure could take it
+// for an existing one (NATS-F-822). It gives up without an error, because another client may have
+// created the stream again.
+func (c *conn) awaitUnlisted(ctx context.Context, topic, stream string) {
+	ctx, cancel := context.WithTimeout(ctx, visibilityWait)
+	defer cancel()
+	for {
+		name, err := c.streamOf(ctx, topic)
+		if err != nil || name != stream || !sleep.For(ctx, visibilityPause) {
+			return
+		}
+	}
 }

@@ -199,3 +199,38 @@ func TestEnsureWaitsUntilANewStreamHasStarted(t *testing.T) {
 		})
 	}
 }
+
+// staleNames lists a stream for every subject until a time.
+type staleNames struct {
+	jetstream.JetStream
+	stream string
+	until  time.Time
+}
+
+func (l staleNames) StreamNameBySubject(ctx context.Context, subject string) (string, error) {
+	if time.Now().Before(l.until) {
+		return l.stream, nil
+	}
+	return l.JetStream.StreamNameBySubject(ctx, subject)
+}
+
+// While a cluster lists a deleted stream, Ensure can take it for an existing one (NATS-F-822). A stream
+// that stays listed may be another client's new one, so it doesn't fail Delete.
+func TestDeleteWaitsUntilTheStreamIsNoLongerListed(t *testing.T) {
+	for _, lag := range []time.Duration{0, time.Second, time.Hour} {
+		bubbletest.Run(t, func(t *testing.T) {
+			network := new(memnet.Network)
+			c := dialTo(t, virtualServer(t, network).URL(), Dialer(network.DialContext))
+			ctx, e := at.Context(t, time.Minute), broker.Entity{Topic: "orders"}
+			if err := c.Ensure(ctx, e); err != nil {
+				t.Fatal(err)
+			}
+
+			began := time.Now()
+			connOf(t, c).js = staleNames{connOf(t, c).js, "orders", began.Add(lag)}
+			if err, want := c.Delete(ctx, e), min(lag, visibilityWait); err != nil || time.Since(began) != want {
+				t.Errorf("Delete returned %v after %s, want nil after %s", err, time.Since(began), want)
+			}
+		})
+	}
+}
