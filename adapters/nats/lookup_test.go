@@ -156,7 +156,7 @@ func (l editedStreams) Stream(ctx context.Context, name string) (jetstream.Strea
 	return s, err
 }
 
-// A client that repeats another client's create gets its response before the stream runs (NATS-F-822).
+// If several clients create one stream, each can get a confirmation before it runs (NATS-F-822).
 func TestEnsureWaitsUntilANewStreamHasStarted(t *testing.T) {
 	const startsAfter = visibilityWait / 2
 	leaderless := func(s *jetstream.StreamInfo) error { s.Cluster = &jetstream.ClusterInfo{}; return nil }
