@@ -34,6 +34,10 @@ const visibilityWait = 5 * time.Second
 // visibilityPause is the time between two attempts during that wait.
 const visibilityPause = 100 * time.Millisecond
 
+// electionWait replaces lookupTimeout for the lookup of a new stream. If a server is down, the stream
+// may not respond until its first election, which starts within 9 s (NATS-F-822).
+const electionWait = 20 * time.Second
+
 // After these errors, Ensure starts again.
 var (
 	errNotVisible    = errors.New("it exists, but a lookup doesn't find it yet")
@@ -93,6 +97,16 @@ func (c *conn) ensureOnce(ctx context.Context, e broker.Entity, stream, consumer
 			return err
 		}
 	}
+
+	err = c.ensureConsumers(ctx, e, s, consumer)
+	if hasCode(err, codeUnavailable) { // during an election, or just after Delete (NATS-F-822)
+		return fmt.Errorf("%w (%w)", err, errNoLeader)
+	}
+	return err
+}
+
+// ensureConsumers creates the consumers of e's group or subscription, if e has one.
+func (c *conn) ensureConsumers(ctx context.Context, e broker.Entity, s jetstream.StreamConfig, consumer string) (err error) {
 	if e.Group != "" {
 		if consumer, err = c.groupConsumer(ctx, s.Name, e); err != nil {
 			return wrapError(ctx, err, "ensure group %s of %s", e.Group, e.Topic)
@@ -225,6 +239,11 @@ func (c *conn) ensureStream(ctx context.Context, e broker.Entity, name string) (
 func (c *conn) checkNewStream(ctx context.Context, cfg jetstream.StreamConfig, e broker.Entity) error {
 	if err := c.checkStream(ctx, cfg, e, broker.ErrUnsupported); err != nil {
 		return err
+	}
+	if _, bounded := ctx.Deadline(); !bounded {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, electionWait, fmt.Errorf("no response within %s", electionWait))
+		defer cancel()
 	}
 	switch found, err := c.streamInfoOf(ctx, e.Topic); {
 	case err == nil:

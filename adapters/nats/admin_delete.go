@@ -93,10 +93,14 @@ func (c *conn) deleteConsumer(ctx context.Context, stream, name string) error {
 	_, err := queryAPI(ctx, c, "CONSUMER.DELETE."+stream+"."+name, func(ctx context.Context) (any, error) {
 		return nil, c.js.DeleteConsumer(ctx, stream, name)
 	})
-	if err != nil && errors.Is(kindOf(err), broker.ErrNotFound) {
-		return nil
+	if err != nil && !errors.Is(kindOf(err), broker.ErrNotFound) {
+		return err
 	}
-	return err
+	awaitDeletion(ctx, func(ctx context.Context) bool {
+		_, err := c.consumer(ctx, stream, name)
+		return err == nil || hasCode(err, codeUnavailable) // the consumer has lost its leader
+	})
+	return nil
 }
 
 func (c *conn) deleteStream(ctx context.Context, topic string) error {
@@ -106,22 +110,22 @@ func (c *conn) deleteStream(ctx context.Context, topic string) error {
 	}
 	name := s.Name
 	_, err = queryAPI(ctx, c, "STREAM.DELETE."+name, func(ctx context.Context) (any, error) { return nil, c.js.DeleteStream(ctx, name) })
-	if err == nil {
-		c.awaitUnlisted(ctx, topic, name)
+	if err != nil {
+		return err
 	}
-	return err
+	awaitDeletion(ctx, func(ctx context.Context) bool {
+		listed, err := c.streamOf(ctx, topic)
+		return err == nil && listed == name
+	})
+	return nil
 }
 
-// awaitUnlisted waits until a lookup no longer finds a deleted stream. Until then, Ensure could take it
-// for an existing one (NATS-F-822). It gives up without an error, because another client may have
-// created the stream again.
-func (c *conn) awaitUnlisted(ctx context.Context, topic, stream string) {
+// awaitDeletion waits until a lookup no longer finds a deleted stream or consumer. Until then, Ensure
+// could take it for an existing one (NATS-F-822). It gives up without an error, because another client
+// may have created it again.
+func awaitDeletion(ctx context.Context, isFound func(context.Context) bool) {
 	ctx, cancel := context.WithTimeout(ctx, visibilityWait)
 	defer cancel()
-	for {
-		name, err := c.streamOf(ctx, topic)
-		if err != nil || name != stream || !sleep.For(ctx, visibilityPause) {
-			return
-		}
+	for isFound(ctx) && sleep.For(ctx, visibilityPause) {
 	}
 }

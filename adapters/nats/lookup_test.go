@@ -234,3 +234,117 @@ func TestDeleteWaitsUntilTheStreamIsNoLongerListed(t *testing.T) {
 		})
 	}
 }
+
+// staleConsumers passes each lookup of a missing consumer to respond, until a time.
+type staleConsumers struct {
+	jetstream.JetStream
+	respond func() (jetstream.Consumer, error)
+	until   time.Time
+}
+
+func (l staleConsumers) Consumer(ctx context.Context, stream, name string) (jetstream.Consumer, error) {
+	k, err := l.JetStream.Consumer(ctx, stream, name)
+	if errors.Is(err, jetstream.ErrConsumerNotFound) && time.Now().Before(l.until) {
+		return l.respond()
+	}
+	return k, err
+}
+
+// A server that hasn't applied a deletion yet finds the consumer, or reports that it has no leader (NATS-F-822).
+func TestDeleteWaitsUntilTheConsumerIsNoLongerFound(t *testing.T) {
+	for name, test := range map[string]struct {
+		err       error
+		lag, want time.Duration
+	}{
+		"no lag":           {},
+		"found":            {lag: time.Second, want: time.Second},
+		"without a leader": {err: &jetstream.APIError{Code: 503, ErrorCode: codeUnavailable}, lag: time.Second, want: time.Second},
+		"created again":    {lag: time.Hour, want: visibilityWait},
+		"lookup denied":    {err: natsgo.ErrPermissionViolation, lag: time.Hour},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				network := new(memnet.Network)
+				c := dialTo(t, virtualServer(t, network).URL(), Dialer(network.DialContext))
+				ctx, e := at.Context(t, time.Minute), broker.Entity{Topic: "orders", Group: "billing"}
+				if err := c.Ensure(ctx, e); err != nil {
+					t.Fatal(err)
+				}
+				old, err := connOf(t, c).js.Consumer(ctx, "orders", "billing")
+				if err != nil {
+					t.Fatal(err)
+				}
+
+				began := time.Now()
+				respond := func() (jetstream.Consumer, error) { return old, test.err }
+				connOf(t, c).js = staleConsumers{connOf(t, c).js, respond, began.Add(test.lag)}
+				if err := c.Delete(ctx, e); err != nil || time.Since(began) != test.want {
+					t.Errorf("Delete returned %v after %s, want nil after %s", err, time.Since(began), test.want)
+				}
+			})
+		})
+	}
+}
+
+// After Delete has returned, a slower server can still report the consumer without a leader (NATS-F-822).
+func TestEnsureWaitsWhileTheConsumerHasNoLeader(t *testing.T) {
+	for name, e := range map[string]broker.Entity{
+		"group":        {Topic: "orders", Group: "billing"},
+		"subscription": {Topic: "orders", Subscription: "orders/billing"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				network := new(memnet.Network)
+				c := dialTo(t, virtualServer(t, network).URL(), Dialer(network.DialContext))
+				respond := func() (jetstream.Consumer, error) {
+					return nil, &jetstream.APIError{Code: 503, ErrorCode: codeUnavailable}
+				}
+				connOf(t, c).js = staleConsumers{connOf(t, c).js, respond, time.Now().Add(visibilityWait * 3 / 2)}
+
+				ctx := at.Context(t, time.Minute)
+				at.WantErr(t, c.Ensure(ctx, e), broker.ErrUnavailable)
+				if err := c.Ensure(ctx, e); err != nil {
+					t.Fatal(err)
+				}
+				if _, err := connOf(t, c).js.Consumer(ctx, "orders", "billing"); err != nil {
+					t.Error(err)
+				}
+			})
+		})
+	}
+}
+
+// silentStreams drops each lookup of a stream until a time.
+type silentStreams struct {
+	jetstream.JetStream
+	until time.Time
+}
+
+func (l silentStreams) Stream(ctx context.Context, name string) (jetstream.Stream, error) {
+	if time.Now().Before(l.until) {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	return l.JetStream.Stream(ctx, name)
+}
+
+// With a server down, the first election of a stream can take longer than lookupTimeout (NATS-F-822).
+func TestEnsureWithoutADeadlineWaitsForTheFirstElection(t *testing.T) {
+	ensure := func(t *testing.T, election time.Duration) error {
+		network := new(memnet.Network)
+		c := dialTo(t, virtualServer(t, network).URL(), Dialer(network.DialContext))
+		connOf(t, c).js = silentStreams{connOf(t, c).js, time.Now().Add(election)}
+		return c.Ensure(t.Context(), broker.Entity{Topic: "orders"})
+	}
+	bubbletest.Run(t, func(t *testing.T) {
+		if err := ensure(t, 9*time.Second); err != nil {
+			t.Error(err)
+		}
+	})
+	bubbletest.Run(t, func(t *testing.T) {
+		began := time.Now()
+		if err := ensure(t, time.Hour); !errors.Is(err, broker.ErrUnavailable) || time.Since(began) > time.Minute {
+			t.Errorf("without a leader, Ensure returned %v after %s", err, time.Since(began))
+		}
+	})
+}
