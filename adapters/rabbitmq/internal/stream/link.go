@@ -44,7 +44,8 @@ type link struct {
 	port      int
 	frameMax  int
 	heartbeat time.Duration
-	leads     bool // the node is the leader of the link's stream
+	leads     bool         // the node was the leader of the link's stream when the link was opened
+	lastChunk atomic.Int64 // the newest chunk that the node has reported; 0 before the first report
 
 	dead     chan struct{} // closed when the link has ended; err is the cause
 	done     chan struct{} // closed when its goroutine has returned

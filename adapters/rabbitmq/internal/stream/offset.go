@@ -13,7 +13,10 @@ import (
 // The shortest and longest pause between two checks of the replicas.
 const replicasSoonest, replicasLatest = 250 * time.Microsecond, 100 * time.Millisecond
 
-var errReplicas = errors.New("no majority of the stream's replicas has the stored offset yet")
+var (
+	errReplicas = errors.New("no majority of the stream's replicas has the stored offset yet")
+	errDeposed  = errors.New("the node is no longer the stream's leader")
+)
 
 // storedOffset queries the offset that the broker has stored for the receiver's
 // name, and returns the offset after it, or 0 if none is stored. The argument
@@ -77,7 +80,12 @@ type progress struct {
 // The argument before holds any frames to send ahead of the queries. It queries
 // the offset last, because a new leader's log may have different chunks under
 // the same numbers.
+//
+// A leader's log never shrinks. If it seems to, the node is reporting another
+// replica's log beside a deposed leader's offsets (RMS-F-823), so queryProgress
+// ends the link.
 func (r *receiver) queryProgress(ctx context.Context, l *link, before []byte) (progress, error) {
+	known := l.lastChunk.Load() // before the request, because concurrent calls may return in any order
 	frames, stats := l.appendRequest(before, cmdStreamStats, func(b []byte) []byte { return putStr(b, r.stream) })
 	defer l.forget(stats)
 	frames, offset := l.appendRequest(frames, cmdQueryOffset, r.putName)
@@ -103,6 +111,11 @@ func (r *receiver) queryProgress(ctx context.Context, l *link, before []byte) (p
 	if c.bad {
 		return progress{}, errFrame
 	}
+	if l.leads && known > 0 && p.last < known {
+		l.end(errDeposed)
+		return progress{}, errDeposed
+	}
+	l.lastChunk.Store(p.last)
 	r.checkRetention(p)
 	p.stored, err = parseStoredOffset(l.awaitResponse(ctx, offset))
 	return p, err

@@ -52,7 +52,7 @@ func chunks(last, committed int64) func(uint16, []byte) {
 	}
 }
 
-var stalled = chunks(10, 7)
+var stalled, caughtUp = chunks(10, 7), chunks(1000, 1000)
 
 // after is what follows a name in a frame.
 func after(frame []byte, name string) []byte {
@@ -119,7 +119,7 @@ func withReplicas(t *testing.T, test func(t *testing.T, b *behind, ds []broker.D
 		}
 		b.conn = c
 		defer func() {
-			b.set(nil)
+			b.set(caughtUp)
 			if err := errors.Join(c.Close(ctx), b.Close(ctx)); err != nil {
 				t.Error(err)
 			}
@@ -184,7 +184,7 @@ func TestStreamAcksGiveUpOnReplicas(t *testing.T) {
 			synctest.Wait()
 		}
 		acks.Wait()
-		b.set(nil)
+		b.set(caughtUp)
 		if o := ackWithin(t, &ds[2], time.Second); o.State != broker.Confirmed {
 			t.Errorf("asked again: %+v", o)
 		}

@@ -12,11 +12,12 @@ import (
 )
 
 // consumerUpdate is the broker's notice that the receiver has become the active
-// consumer, or has stopped being it.
+// consumer.
 type consumerUpdate struct {
-	id     uint32 // correlation ID for the response
-	active bool
+	id uint32 // correlation ID for the response
 }
+
+var errDeactivated = errors.New("the broker deactivated the receiver, as it does after a network partition")
 
 // run keeps a session with the broker until the receiver is closed.
 func (r *receiver) run() {
@@ -113,22 +114,16 @@ func (r *receiver) warnIfNoSingleActive() {
 		"subscription", r.name)
 }
 
-// handleConsumerUpdate begins or ends a turn, and responds to the broker.
+// handleConsumerUpdate begins a turn, and responds to the broker.
 func (r *receiver) handleConsumerUpdate(l *link, u consumerUpdate) error {
-	spec := func(b []byte) []byte { return put16(b, 0) } // no offset specification
-	if u.active {
-		// The previous receiver may have stored an offset since the last query.
-		start, err := r.findStart(l)
-		if err != nil {
-			return err
-		}
-		r.beginTurn(l, start)
-		spec = func(b []byte) []byte { return putSpec(b, start.attach) }
-	} else {
-		r.endTurn()
+	// The previous receiver may have stored an offset since the last query.
+	start, err := r.findStart(l)
+	if err != nil {
+		return err
 	}
+	r.beginTurn(l, start)
 	return l.send(r.life, putFrame(nil, cmdConsumerUpdate|cmdResponse, func(b []byte) []byte {
-		return spec(put16(put32(b, u.id), uint16(codeOK)))
+		return putSpec(put16(put32(b, u.id), uint16(codeOK)), start.attach)
 	}))
 }
 
@@ -206,7 +201,9 @@ func (r *receiver) handleFrame(l *link, key uint16, body []byte) error {
 	case cmdConsumerUpdate:
 		u := consumerUpdate{id: c.u32()}
 		c.u8()
-		u.active = c.u8() == 1
+		if active := c.u8() == 1; !active && !c.bad {
+			return errDeactivated // the link may lead to a deposed leader (RMS-F-823)
+		}
 		select {
 		case r.updates <- u:
 		default:
