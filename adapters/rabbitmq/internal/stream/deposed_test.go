@@ -1,8 +1,11 @@
 package stream
 
 import (
+	"encoding/binary"
+	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
@@ -60,4 +63,40 @@ func TestStreamReceiverReconnectsWhenDeactivated(t *testing.T) {
 			t.Errorf("%d connections at the deactivation, and %d at the delivery; want one more", n, b.dials())
 		}
 	})
+}
+
+// A receiver can't always recognise a deposed leader (RMS-F-823), so it reports the loss afterwards.
+func TestStreamWarnsIfTheStoredOffsetMovesBack(t *testing.T) {
+	for name, movesBack := range map[string]bool{"kept": false, "moved back": true} {
+		t.Run(name, func(t *testing.T) {
+			withReplicas(t, func(t *testing.T, b *behind, _ []broker.Delivery) {
+				r := at.OpenReceiver(t, b.conn, "s/new")
+				var warnings atomic.Int32
+				defer broker.WatchErrors(r, func(err error) {
+					if strings.Contains(err.Error(), "moved back") {
+						warnings.Add(1)
+					}
+				})()
+				ds := at.Receive(t, r, 3)
+				ackAll(t, r, ds[:2])
+
+				want := int32(0)
+				if movesBack {
+					want = 1
+					b.set(func(key uint16, frame []byte) {
+						if key == cmdQueryOffset {
+							binary.BigEndian.PutUint64(frame[len(frame)-8:], ds[0].Position.Offset)
+						}
+					})
+				}
+				b.cut()
+				synctest.Wait()
+				at.Receive(t, r, 1)
+				synctest.Wait()
+				if warnings.Load() != want {
+					t.Errorf("%d warnings, want %d", warnings.Load(), want)
+				}
+			})
+		})
+	}
 }

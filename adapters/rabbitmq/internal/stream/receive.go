@@ -43,6 +43,7 @@ type receiver struct {
 	closeCtx      context.Context // Close's context, which bounds closing the link
 	turn          *turn           // nil while inactive or disconnected
 	stored        uint64          // the offset after the one that the broker has stored
+	confirmed     uint64          // like stored, but updated by each commit too
 	log           progress        // the log's state at the last query
 	reached       uint64          // last known value of stored; the broker forgets its offset when retention passes it
 	sessions      int             // how often stored was queried

@@ -143,13 +143,18 @@ func (r *receiver) findStart(l *link) (startPoint, error) {
 		return startPoint{}, err
 	}
 	r.mu.Lock()
-	r.stored = stored
+	confirmed := r.confirmed
+	r.stored, r.confirmed = stored, stored
 	last := r.log.last
 	r.sessions++
 	close(r.offsetQueried)
 	r.offsetQueried = make(chan struct{})
 	r.err = nil
 	r.mu.Unlock()
+	if 0 < stored && stored < confirmed { // 0 is an offset that retention has passed
+		r.ReportWarning(fmt.Errorf("receive from %s: the stored offset moved back from %d to %d, so acked messages may be redelivered; "+
+			"unless a replay or another receiver moved it, the broker lost it with a leader", r.name, confirmed-1, stored-1))
+	}
 	start := startPoint{offset: stored, attach: stored}
 	if r.from != nil {
 		if at, ok := r.from(r.stream); ok {

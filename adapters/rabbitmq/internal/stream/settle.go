@@ -148,6 +148,7 @@ func (r *receiver) commit(ctx context.Context) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.confirmed = got
 	got = max(got, r.log.first) // the broker forgets an offset that retention has passed
 	p.committed, r.reached = got, got
 	if got < mark {
