@@ -20,7 +20,7 @@ func (b *behind) dials() int {
 
 // After a partition, a deposed leader still stores and returns offsets, while its node reports the
 // statistics of another replica (RMS-F-823).
-func TestStreamAckIsNotConfirmedByAnotherReplica(t *testing.T) {
+func TestStreamAckIsNotConfirmedAfterTheLogShrinks(t *testing.T) {
 	withReplicas(t, func(t *testing.T, b *behind, ds []broker.Delivery) {
 		dials := b.dials()
 		b.set(chunks(10, 9))
