@@ -96,17 +96,25 @@ func TestPublishAtTheQuota(t *testing.T) {
 }
 
 func TestConsumeAtTheQuota(t *testing.T) {
-	for name, keys := range map[string]int{"queue": 0, "one session": 1, "fifty sessions": 50} {
-		virtualRun(t, name, func(t *testing.T) {
-			const n = 3000
-			m, p, r := metered(t, keys > 0)
-			for ms := at.Backlog(n, keys); len(ms) > 0; ms = ms[500:] {
+	for _, c := range []struct {
+		name    string
+		keys, n int
+	}{
+		{"queue", 0, 3000},
+		{"one session", 1, 3000},
+		// A throttled accept can delay the last messages by two seconds: one for its backoff, and
+		// one to accept the sessions singly. The backlog is so long that the rate allows for that.
+		{"fifty sessions", 50, 9000},
+	} {
+		virtualRun(t, c.name, func(t *testing.T) {
+			m, p, r := metered(t, c.keys > 0)
+			for ms := at.Backlog(c.n, c.keys); len(ms) > 0; ms = ms[500:] {
 				at.Publish(t, p, ms[:500]...)
 				time.Sleep(time.Second)
 			}
 			m.reset()
-			took := at.DrainThrottled(t, r, n)
-			if credits := m.credits.Load(); credits > n*5/4 || took > n*time.Second/800 || m.throttled.Load()*10 > m.requests.Load() {
+			took := at.DrainThrottled(t, r, c.n)
+			if credits := m.credits.Load(); int(credits) > c.n*5/4 || float64(c.n)/took.Seconds() < 800 || m.throttled.Load()*10 > m.requests.Load() {
 				t.Errorf("took %s and %d credits, and %d of %d requests were throttled", took, credits, m.throttled.Load(), m.requests.Load())
 			}
 		})
