@@ -217,6 +217,53 @@ func TestShutdownLeavesNoGapOnALog(t *testing.T) {
 	})
 }
 
+func TestShutdownFindsAGapBehindLaterMessages(t *testing.T) {
+	for name, c := range map[string]struct {
+		takes time.Duration // for each Receive
+		most  int
+	}{
+		"slow, full batches":   {40 * time.Millisecond, 100},
+		"quick, short batches": {0, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				r := newRig(t, broker.Entity{})
+				r.publish(100)
+				all, err := r.rcv.Receiver.Receive(t.Context(), 100)
+				must(t, err)
+
+				// Only 001 arrives before the shutdown, and 000 arrives last.
+				first, rest := all[1:2], slices.Concat(all[2:], all[:1])
+				stopping := false
+				r.rcv.Receiver = cumulative{r.rcv.Receiver}
+				r.rcv.receive = func(ctx context.Context, limit int, _ func() ([]broker.Delivery, error)) (ds []broker.Delivery, _ error) {
+					switch {
+					case first != nil:
+						ds, first = first, nil
+					case !stopping || len(rest) == 0:
+						<-ctx.Done()
+						stopping = true
+						return nil, ctx.Err()
+					default:
+						time.Sleep(c.takes)
+						n := min(limit, c.most, len(rest))
+						ds, rest = rest[:n], rest[n:]
+					}
+					return ds, nil
+				}
+
+				var handled calls
+				stop := r.consume(func(_ context.Context, d *broker.Delivery) error { return handled.add(d) }, broker.ConsumeOptions{Workers: 2})
+				synctest.Wait()
+				must(t, stop())
+				if ids := slices.Sorted(slices.Values(handled.ids())); !slices.Equal(ids, []string{"000", "001"}) {
+					t.Errorf("handled %v", ids)
+				}
+			})
+		})
+	}
+}
+
 func TestHandlerMayOverwriteItsDelivery(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		r := newRig(t, broker.Entity{})

@@ -132,10 +132,16 @@ func (c *consumer) fillGaps() {
 		return true
 	}
 	// Receive may first return messages that fill no gap. Give up after maxAhead of them in a
-	// row.
+	// row. Give up after gapWait too, unless more are waiting, because new messages may never
+	// stop arriving.
+	var giveUp time.Time
 	for unneeded := 0; unneeded < maxAhead && c.await(c.life.drainDeadline, roundDone) && !full; {
+		if unneeded == 0 {
+			giveUp = time.Now().Add(gapWait)
+		}
+		limit := max(unneeded, c.opts.Workers)
 		ctx, cancel := context.WithTimeout(c.life.settling, gapWait)
-		ds, _ := c.r.Receive(ctx, max(unneeded, c.opts.Workers)) // an error only causes redeliveries
+		ds, _ := c.r.Receive(ctx, limit) // an error only causes redeliveries
 		cancel()
 		if len(ds) == 0 {
 			return
@@ -143,6 +149,8 @@ func (c *consumer) fillGaps() {
 		unneeded += len(ds)
 		if c.accept(ds, 0) > 0 {
 			unneeded = 0
+		} else if len(ds) < limit && time.Now().After(giveUp) {
+			return
 		}
 	}
 }

@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/sleep"
 	"github.com/onceline/onceline/internal/testing/logtest"
 )
 
@@ -108,6 +111,49 @@ func TestReceiverGetsNackedMessageAfterShutdown(t *testing.T) {
 			r.Errorf("received %q", got)
 		}
 	})
+}
+
+func TestShutdownDoesNotWaitForTrafficToEnd(t *testing.T) {
+	for _, m := range shutdownModes {
+		t.Run(m.name, func(t *testing.T) {
+			logtest.Capture(t)
+			inVirtualTime(t, m, func(r *rig) {
+				e := broker.Entity{Topic: "orders", Group: "billing", Ordered: !m.unordered}
+				p := r.ensurePublisher(e)
+				receiver := at.Subscribe(r, r.observer, e)
+
+				traffic, endTraffic := context.WithCancel(r.Context())
+				var publishing sync.WaitGroup
+				defer publishing.Wait()
+				defer endTraffic()
+				publishing.Go(func() {
+					for i := 0; sleep.For(traffic, 20*time.Millisecond); i++ {
+						id := strconv.Itoa(i)
+						if _, err := p.Publish(r.Context(), at.Keyed(id, id)...); err != nil {
+							r.Errorf("publish: %v", err)
+						}
+					}
+				})
+
+				ctx, stop := context.WithCancel(r.Context())
+				defer stop()
+				stopped := make(chan time.Time, 1)
+				err := broker.Consume(ctx, receiver, func(_ context.Context, d *broker.Delivery) error {
+					if d.ID == "10" {
+						stopped <- time.Now()
+						stop()
+					}
+					return nil
+				}, recommendedOptions)
+				if err != nil {
+					r.Fatal(err)
+				}
+				if took := time.Since(<-stopped); took > time.Second {
+					r.Errorf("Consume returned %s after its context ended", took)
+				}
+			})
+		})
+	}
 }
 
 func TestSerialRabbitMQQueueIsLoggedOnce(t *testing.T) {
