@@ -153,7 +153,7 @@ func (r *receiver) findStart(l *link) (startPoint, error) {
 	r.mu.Unlock()
 	if 0 < stored && stored < confirmed { // 0 is an offset that retention has passed
 		r.ReportWarning(fmt.Errorf("receive from %s: the stored offset moved back from %d to %d, so acked messages may be redelivered; "+
-			"unless a replay or another receiver moved it, the broker lost it with a leader", r.name, confirmed-1, stored-1))
+			"unless the stream was replayed or recreated, or another receiver moved the offset, the broker lost it with a leader", r.name, confirmed-1, stored-1))
 	}
 	start := startPoint{offset: stored, attach: stored}
 	if r.from != nil {
