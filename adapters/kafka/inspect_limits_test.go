@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"slices"
+	"sync/atomic"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -86,4 +87,28 @@ func TestRemovalKeepsTheRecordsOfAHiddenGroup(t *testing.T) {
 	ours.check(ours.delete("x"))
 	ours.wantListed()
 	theirs.wantListed("x")
+}
+
+// The coordinator drops the lock's group between the two requests of a join (KAF-F-824).
+func TestRemovalRejoinsADroppedLockGroup(t *testing.T) {
+	t.Parallel()
+	c, _ := cluster(t, 1)
+	s := &inspected{T: t, conn: dial(t, c), e: broker.Entity{Topic: "t", Group: broker.DeadLetterGroup}}
+	s.publish(messages(2, 0)...)
+	var forgotten atomic.Value
+	c.ControlKey(int16(kmsg.JoinGroup), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		member := req.(*kmsg.JoinGroupRequest).MemberID
+		if member != "" {
+			forgotten.CompareAndSwap(nil, member)
+		}
+		resp := req.ResponseKind().(*kmsg.JoinGroupResponse)
+		resp.ErrorCode = kerr.UnknownMemberID.Code
+		return resp, nil, member == forgotten.Load()
+	})
+	s.check(s.delete("m-0"))
+	s.wantListed("m-1")
+	if forgotten.Load() == nil {
+		t.Error("no join had a member ID")
+	}
 }

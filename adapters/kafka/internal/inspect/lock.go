@@ -71,9 +71,17 @@ func (l *removalLock) join(ctx context.Context, protocol string) error {
 		l.member, join.MemberID = joined.MemberID, joined.MemberID
 		joined, err = join.RequestWith(ctx, l.client)
 	}
-	if err != nil {
+	switch {
+	case err != nil:
 		return err
-	} else if joined.ErrorCode != 0 {
+	case joined.ErrorCode == kerr.UnknownMemberID.Code:
+		// The coordinator has dropped the empty group and the member ID (KAF-F-824). A join
+		// without the ID recreates the group.
+		l.member = ""
+		dropped := *kerr.UnknownMemberID
+		dropped.Retriable = true
+		return &dropped
+	case joined.ErrorCode != 0:
 		return kerr.ErrorForCode(joined.ErrorCode)
 	}
 	l.member, l.generation = joined.MemberID, joined.Generation
