@@ -189,6 +189,12 @@ func TestShareReportsTheRecordLockLimit(t *testing.T) {
 		at.Publish(t, p, messages(1, limit, "0")...)
 		at.WantErr(t, healthAfterExtend(), broker.ErrBusy)
 		heard.Wait(t, broker.ErrBusy)
+		// The first renewal starts another check. The second is too soon for one.
+		for range 2 {
+			at.WantStates(t, at.Settle(t, r, broker.Extend, ds[0]), broker.Confirmed)
+			time.Sleep(time.Second)
+			at.WantErr(t, broker.HealthOf(r).Err, broker.ErrBusy)
+		}
 		at.Ack(t, ds[0])
 		at.Ack(t, *at.ReceiveOne(t, r))
 		at.TryReceive(t, r, 1, time.Second)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/receiveloop"
 )
 
 // ackLimitCheckInterval is how long a receiver must go without a new message
@@ -80,7 +81,8 @@ func (r *receiver) checkAckLimit(began time.Time) {
 	limit := info.Config.MaxAckPending
 	l.reached = limit > 0 && info.NumAckPending >= limit && info.NumPending > 0
 	if l.reached {
-		r.ReportError(broker.Errorf(broker.ErrBusy, nil, "receive from %s: %d messages can't be delivered, because unsettled and postponed messages fill the consumer's max_ack_pending of %d",
-			r.name(), info.NumPending, limit))
+		err := broker.Errorf(broker.ErrBusy, nil, "receive from %s: %d messages can't be delivered, because unsettled and postponed messages fill the consumer's max_ack_pending of %d",
+			r.name(), info.NumPending, limit)
+		r.ReportError(&receiveloop.AtLimit{Err: err})
 	}
 }

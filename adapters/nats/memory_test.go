@@ -147,6 +147,26 @@ func TestHeldDeliveryKeepsNoAckedBodyInMemory(t *testing.T) {
 	})
 }
 
+func TestRenewalKeepsTheReportOfTheAckLimit(t *testing.T) {
+	distant(t, func(t *testing.T, conn broker.Conn, e broker.Entity, p broker.Publisher) {
+		const limit = 3
+		connOf(t, conn).opts.maxAckPending, e.Subscription = limit, e.Subscription+"-limited"
+		at.Ensure(t, conn, e)
+		r := at.Subscribe(t, conn, e)
+		heard := at.WatchErrors(t, r)
+		at.Publish(t, p, at.Backlog(limit+1, 1)...)
+		held := at.Receive(t, r, limit)
+		at.TryReceive(t, r, 1, 45*time.Second)
+		heard.Wait(t, broker.ErrBusy)
+		at.WantStates(t, at.Settle(t, r, broker.Extend, held[0]), broker.Confirmed)
+		at.WantErr(t, broker.HealthOf(r).Err, broker.ErrBusy)
+		at.Ack(t, held[0])
+		if err := broker.HealthOf(r).Err; err != nil {
+			t.Errorf("health after an ack: %v", err)
+		}
+	}, func(e *broker.Entity) { e.Lease = 5 * time.Minute })
+}
+
 func TestPostponedMessagesAtTheAckLimitAreReported(t *testing.T) {
 	for name, c := range map[string]struct{ limit, partitions int }{"unordered": {limit: 3}, "ordered": {limit: 1}, "partitions": {limit: 1, partitions: 4}} {
 		t.Run(name, func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/internal/entities"
+	"github.com/onceline/onceline/internal/receiveloop"
 )
 
 // Monitor records the health of a connection, publisher or receiver. [New] keeps it
@@ -40,10 +41,17 @@ const (
 
 // ReportContact records that the broker responded, for example to an empty poll, a heartbeat or
 // a reconnect. It clears the failure that ReportError recorded.
-func (m *Monitor) ReportContact() {
+func (m *Monitor) ReportContact() { m.recordContact(false) }
+
+// recordContact is ReportContact. onlyRenewed is true if the response only renewed leases, which
+// doesn't end a failure that is marked with [receiveloop.AtLimit].
+func (m *Monitor) recordContact(onlyRenewed bool) {
 	for now := time.Now(); m != nil; {
 		m.mu.Lock()
-		m.health.LastContact, m.health.Err = now, nil
+		m.health.LastContact = now
+		if _, atLimit := errors.AsType[*receiveloop.AtLimit](m.health.Err); !atLimit || !onlyRenewed {
+			m.health.Err = nil
+		}
 		parent := m.parent
 		m.mu.Unlock()
 		m = parent

@@ -12,6 +12,7 @@ import (
 	"github.com/onceline/onceline/broker/driver"
 	"github.com/onceline/onceline/internal/bubbletest"
 	"github.com/onceline/onceline/internal/entities"
+	"github.com/onceline/onceline/internal/receiveloop"
 	"github.com/onceline/onceline/internal/testing/logtest"
 )
 
@@ -66,8 +67,22 @@ func (r *healthRig) refusePublish(t *testing.T, kind error) {
 	}
 }
 
+// settleAfter receives one delivery for each action, reports failure, and settles them in one call.
+func (r *healthRig) settleAfter(t *testing.T, failure error, actions ...broker.Action) {
+	r.deliver(len(actions), nil)
+	ds := receive(t, r.rcv, len(actions))
+	r.receivers[0].ReportError(failure)
+	var settlements []broker.Settlement
+	for i, action := range actions {
+		settlements = append(settlements, broker.Settlement{Delivery: &ds[i], Action: action})
+	}
+	if err := r.rcv.Settle(t.Context(), settlements); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func TestHealth(t *testing.T) {
-	down := broker.ErrUnavailable
+	down, atLimit := broker.ErrUnavailable, &receiveloop.AtLimit{Err: broker.ErrBusy}
 	for _, c := range []struct {
 		name                string
 		do                  func(*testing.T, *healthRig)
@@ -82,6 +97,9 @@ func TestHealth(t *testing.T) {
 			r.deliver(1, nil)
 			receive(t, r.rcv, 1)
 		}},
+		{name: "a renewal is contact", do: func(t *testing.T, r *healthRig) { r.settleAfter(t, broker.ErrBusy, broker.Extend) }},
+		{"a renewal doesn't end a limit", func(t *testing.T, r *healthRig) { r.settleAfter(t, atLimit, broker.Extend) }, broker.ErrBusy, nil, broker.ErrBusy, nil},
+		{name: "an ack beside a renewal ends a limit", do: func(t *testing.T, r *healthRig) { r.settleAfter(t, atLimit, broker.Ack, broker.Extend) }},
 		{"publish fails", func(t *testing.T, r *healthRig) { r.refusePublish(t, down) }, down, down, nil, nil},
 		{name: "a failed call expires", do: func(t *testing.T, r *healthRig) {
 			r.refusePublish(t, down)

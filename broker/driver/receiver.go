@@ -205,10 +205,12 @@ func (r *receiver) settle(ctx context.Context, s []broker.Settlement, open bool)
 // each nack that makes the broker drop a message at its delivery limit.
 func (r *receiver) observe(ctx context.Context, ops []Op) {
 	var failure error
-	answered := false
+	answered, onlyRenewed := false, true
 	for i := range ops {
 		s := ops[i].Settlement
-		answered = answered || s.Outcome.State == broker.Confirmed
+		if s.Outcome.State == broker.Confirmed {
+			answered, onlyRenewed = true, onlyRenewed && s.Action == broker.Extend
+		}
 		if s.Outcome.State == broker.Unknown && unreachable(s.Outcome.Err) {
 			failure = s.Outcome.Err
 		}
@@ -220,7 +222,11 @@ func (r *receiver) observe(ctx context.Context, ops []Op) {
 				s.Delivery.ID, r.name, s.Delivery.Attempt.Number, l.MaxDeliveries))
 		}
 	}
-	r.monitor.observe(ctx, answered, failure)
+	if answered {
+		r.monitor.recordContact(onlyRenewed)
+	} else {
+		r.monitor.observe(ctx, false, failure)
+	}
 }
 
 // closedContext is a cancelled context, which is passed to an adapter's Settle after Close. The

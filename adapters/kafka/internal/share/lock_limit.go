@@ -8,6 +8,7 @@ import (
 
 	"github.com/onceline/onceline/adapters/kafka/internal/client"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/receiveloop"
 )
 
 // The broker delivers a partition's records only up to a fixed distance from its oldest
@@ -40,7 +41,7 @@ func (r *Receiver) startStallCheckLocked(a *acquired, lease time.Time) {
 		defer r.mu.Unlock()
 		if err != nil && !r.closing && r.quietSince[partition].Equal(now) {
 			r.stalledUntil = lease
-			r.cluster.Report(&r.Monitor, err)
+			r.cluster.Report(&r.Monitor, &receiveloop.AtLimit{Err: err})
 		}
 	})
 }
