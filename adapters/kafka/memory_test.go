@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/broker"
@@ -160,6 +161,37 @@ func TestPostponedKeyPausesOnlyItsPartition(t *testing.T) {
 				next++
 			}
 			at.Settle(t, r, broker.Ack, ds...)
+		}
+	})
+}
+
+func TestShareDoesNotReportARecordThatWasAckedDuringTheCheck(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		const limit = 2000 // the broker's default
+		c, network := virtualCluster(t, kfake.SeedTopics(1, "wide"))
+		conn := dial(t, c, shares, network)
+		at.Ensure(t, conn, broker.Entity{Topic: "wide", Subscription: "wide/g"})
+		r := at.OpenReceiver(t, conn, "wide/g")
+		heard := at.WatchErrors(t, r)
+		at.Publish(t, at.OpenPublisher(t, conn, "wide"), messages(limit+1, 0)...)
+		ds := at.Receive(t, r, limit)
+		at.WantStates(t, at.Settle(t, r, broker.Ack, ds[1:]...), broker.Confirmed)
+		at.TryReceive(t, r, 1, 10*time.Second)
+
+		checking, acked := make(chan struct{}), make(chan struct{})
+		c.ControlKey(kmsg.ListOffsets.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
+			c.DropControl()
+			close(checking)
+			c.SleepControl(func() { <-acked })
+			return nil, nil, false
+		})
+		at.WantStates(t, at.Settle(t, r, broker.Extend, ds[0]), broker.Confirmed)
+		<-checking
+		at.Ack(t, ds[0])
+		close(acked)
+		time.Sleep(time.Second)
+		if err := broker.HealthOf(r).Err; err != nil || len(heard.Of(broker.ErrBusy)) > 0 {
+			t.Errorf("after the ack, the health is %v and the hook got %v", err, heard.Of(broker.ErrBusy))
 		}
 	})
 }

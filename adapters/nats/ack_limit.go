@@ -83,6 +83,6 @@ func (r *receiver) checkAckLimit(began time.Time) {
 	if l.reached {
 		err := broker.Errorf(broker.ErrBusy, nil, "receive from %s: %d messages can't be delivered, because unsettled and postponed messages fill the consumer's max_ack_pending of %d",
 			r.name(), info.NumPending, limit)
-		r.ReportError(&receiveloop.AtLimit{Err: err})
+		r.ReportError(&receiveloop.AtLimit{Err: err, Until: time.Now().Add(2 * ackLimitCheckInterval)})
 	}
 }

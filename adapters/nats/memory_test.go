@@ -147,7 +147,7 @@ func TestHeldDeliveryKeepsNoAckedBodyInMemory(t *testing.T) {
 	})
 }
 
-func TestRenewalKeepsTheReportOfTheAckLimit(t *testing.T) {
+func TestRenewalKeepsARecentReportOfTheAckLimit(t *testing.T) {
 	distant(t, func(t *testing.T, conn broker.Conn, e broker.Entity, p broker.Publisher) {
 		const limit = 3
 		connOf(t, conn).opts.maxAckPending, e.Subscription = limit, e.Subscription+"-limited"
@@ -160,9 +160,12 @@ func TestRenewalKeepsTheReportOfTheAckLimit(t *testing.T) {
 		heard.Wait(t, broker.ErrBusy)
 		at.WantStates(t, at.Settle(t, r, broker.Extend, held[0]), broker.Confirmed)
 		at.WantErr(t, broker.HealthOf(r).Err, broker.ErrBusy)
-		at.Ack(t, held[0])
+
+		// Without pulls, the receiver can't learn that another one has made room.
+		time.Sleep(2 * ackLimitCheckInterval)
+		at.WantStates(t, at.Settle(t, r, broker.Extend, held[0]), broker.Confirmed)
 		if err := broker.HealthOf(r).Err; err != nil {
-			t.Errorf("health after an ack: %v", err)
+			t.Errorf("health after a renewal, long after the last lookup: %v", err)
 		}
 	}, func(e *broker.Entity) { e.Lease = 5 * time.Minute })
 }

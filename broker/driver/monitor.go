@@ -44,12 +44,12 @@ const (
 func (m *Monitor) ReportContact() { m.recordContact(false) }
 
 // recordContact is ReportContact. onlyRenewed is true if the response only renewed leases, which
-// doesn't end a failure that is marked with [receiveloop.AtLimit].
+// doesn't clear a current [receiveloop.AtLimit].
 func (m *Monitor) recordContact(onlyRenewed bool) {
 	for now := time.Now(); m != nil; {
 		m.mu.Lock()
 		m.health.LastContact = now
-		if _, atLimit := errors.AsType[*receiveloop.AtLimit](m.health.Err); !atLimit || !onlyRenewed {
+		if !onlyRenewed || !receiveloop.IsAtLimit(m.health.Err, now) {
 			m.health.Err = nil
 		}
 		parent := m.parent

@@ -82,7 +82,10 @@ func (r *healthRig) settleAfter(t *testing.T, failure error, actions ...broker.A
 }
 
 func TestHealth(t *testing.T) {
-	down, atLimit := broker.ErrUnavailable, &receiveloop.AtLimit{Err: broker.ErrBusy}
+	down := broker.ErrUnavailable
+	atLimit := func(life time.Duration) error {
+		return &receiveloop.AtLimit{Err: broker.ErrBusy, Until: time.Now().Add(life)}
+	}
 	for _, c := range []struct {
 		name                string
 		do                  func(*testing.T, *healthRig)
@@ -98,8 +101,9 @@ func TestHealth(t *testing.T) {
 			receive(t, r.rcv, 1)
 		}},
 		{name: "a renewal is contact", do: func(t *testing.T, r *healthRig) { r.settleAfter(t, broker.ErrBusy, broker.Extend) }},
-		{"a renewal doesn't end a limit", func(t *testing.T, r *healthRig) { r.settleAfter(t, atLimit, broker.Extend) }, broker.ErrBusy, nil, broker.ErrBusy, nil},
-		{name: "an ack beside a renewal ends a limit", do: func(t *testing.T, r *healthRig) { r.settleAfter(t, atLimit, broker.Ack, broker.Extend) }},
+		{"a renewal doesn't end a limit", func(t *testing.T, r *healthRig) { r.settleAfter(t, atLimit(time.Second), broker.Extend) }, broker.ErrBusy, nil, broker.ErrBusy, nil},
+		{name: "a renewal clears an outdated limit", do: func(t *testing.T, r *healthRig) { r.settleAfter(t, atLimit(0), broker.Extend) }},
+		{name: "an ack beside a renewal ends a limit", do: func(t *testing.T, r *healthRig) { r.settleAfter(t, atLimit(time.Second), broker.Ack, broker.Extend) }},
 		{"publish fails", func(t *testing.T, r *healthRig) { r.refusePublish(t, down) }, down, down, nil, nil},
 		{name: "a failed call expires", do: func(t *testing.T, r *healthRig) {
 			r.refusePublish(t, down)

@@ -20,6 +20,7 @@ const (
 	cfgLocks     = "share.partition.max.record.locks"
 	cfgLocksAll  = "group.share.partition.max.record.locks" // the broker setting, for all groups
 	defaultLocks = 2000
+	noOffset     = -1
 
 	// stallAfter is how long a partition must deliver nothing before the receiver
 	// checks whether an unsettled record blocks it.
@@ -35,15 +36,26 @@ func (r *Receiver) startStallCheckLocked(a *acquired, lease time.Time) {
 		return
 	}
 	r.quietSince[partition] = now
+	r.suspects[partition] = offset
 	r.tasks.Go(func() {
 		err := r.checkLockLimit(partition, offset)
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if err != nil && !r.closing && r.quietSince[partition].Equal(now) {
+		current := r.quietSince[partition].Equal(now) && r.suspects[partition] == offset
+		if err != nil && current && !r.closing {
 			r.stalledUntil = lease
-			r.cluster.Report(&r.Monitor, &receiveloop.AtLimit{Err: err})
+			r.cluster.Report(&r.Monitor, &receiveloop.AtLimit{Err: err, Until: lease})
 		}
 	})
+}
+
+// noteSettledLocked records that the record a no longer blocks its partition. It ends the
+// reported stall, and cancels the report of a running check of that record.
+func (r *Receiver) noteSettledLocked(a *acquired) {
+	r.stalledUntil = time.Time{}
+	if r.suspects[a.rec.Partition] == a.rec.Offset {
+		r.suspects[a.rec.Partition] = noOffset
+	}
 }
 
 // checkLockLimit returns an error if the unsettled offset blocks later records. It ignores a

@@ -69,7 +69,8 @@ type Receiver struct {
 	// State for detecting a stall at the record lock limit.
 	fetchedAt    time.Time           // send time of the last fetch that got a response
 	quietSince   map[int32]time.Time // time of each partition's last records or last check
-	stalledUntil time.Time           // the reported stall lasts until then, or until records arrive
+	suspects     map[int32]int64     // the offset of each partition's last check, or noOffset once it is settled
+	stalledUntil time.Time           // the reported stall lasts until then, or until records arrive or are settled
 }
 
 // acquired is one record that the broker leased to this member.
@@ -128,6 +129,7 @@ func Open(ctx context.Context, c *client.Cluster, producers *producer.Pool, s cl
 		leaders:     s.Topic.Leaders,
 		sessions:    map[int32]*session{},
 		quietSince:  map[int32]time.Time{},
+		suspects:    map[int32]int64{},
 		renews:      support == Stable,
 		wake:        make(chan struct{}, 1),
 		moved:       make(chan struct{}, 1),

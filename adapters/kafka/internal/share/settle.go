@@ -236,6 +236,8 @@ func (s *session) sendLoop() {
 					s.r.keepForRedeliveryLocked(x.a, x.lease, again)
 				}
 				x.lease = time.Time{}
+			} else {
+				s.r.noteSettledLocked(x.a)
 			}
 			x.a.settleState, x.a.settleErr = x.state, x.err
 			if x.op != nil {
