@@ -118,3 +118,10 @@ func leaderOf(t *testing.T, s jetstream.Stream) int {
 	}
 	return n
 }
+
+func TestNATSClusterNeedsTwoNodes(t *testing.T) {
+	t.Parallel()
+	if _, err := localstack.StartNATSCluster(t.Context(), 1); err == nil || !strings.Contains(err.Error(), "at least 2") {
+		t.Errorf("a cluster of one node: %v", err)
+	}
+}

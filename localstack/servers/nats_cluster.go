@@ -37,9 +37,10 @@ type NATSCluster struct {
 }
 
 // StartNATSCluster runs a cluster of NATS servers in child processes, and returns when
-// JetStream has a leader and responds on every node. Streams with three replicas need
-// three nodes. The children run this program again, as with localstack.StartChild. The
-// nodes are named node-0, node-1 and so on, and a stream reports its leader by that name.
+// JetStream has a leader and responds on every node. A cluster needs two nodes, and streams
+// with three replicas need three. The children run this program again, as with
+// localstack.StartChild. The nodes are named node-0, node-1 and so on, and a stream reports
+// its leader by that name.
 //
 // Kill sends SIGKILL to all nodes at once, and KillNode to one. The nodes connect to each
 // other directly, so faults and Freeze don't affect that traffic.
@@ -47,8 +48,8 @@ func StartNATSCluster(ctx context.Context, nodes int, options ...config.NATSOpti
 	if err := subprocess.CheckParent(); err != nil {
 		return nil, err
 	}
-	if nodes < 1 {
-		return nil, fmt.Errorf("localstack: nats: %d nodes, must be at least 1", nodes)
+	if nodes < 2 {
+		return nil, fmt.Errorf("localstack: nats: nodes is %d, but a JetStream cluster needs at least 2; for one server, use Start of package localstack/nats", nodes)
 	}
 	var c config.NATS
 	for _, o := range options {
@@ -72,7 +73,7 @@ func StartNATSCluster(ctx context.Context, nodes int, options ...config.NATSOpti
 	for n, addr := range e.Addresses() {
 		b.nodes[n].node.Advertise = addr
 	}
-	if c.Partitionable && nodes > 1 {
+	if c.Partitionable {
 		of := make([]int, nodes)
 		for n := range of {
 			of[n] = n
