@@ -18,10 +18,11 @@ import (
 // The causes of errors that this package detects itself. Each is wrapped together with one of
 // package broker's errors.
 var (
-	errNoDeadLetter = errors.New("the subscription has no dead-letter topic, or it can't be looked up; pass Entity.DeadLetter to broker.Subscribe")
-	errNotCounted   = errors.New("deliveries are not counted, so the delivery limit is never reached; grant the Pub/Sub service agent roles/pubsub.subscriber on the subscription and roles/pubsub.publisher on the dead-letter topic") // PS-F-44
-	errUnordered    = errors.New("an earlier message of the key is not settled yet")
-	errEarlierKey   = errors.New("not sent, because an earlier message with this key failed and sending would break the key's order")
+	errNoDeadLetter     = errors.New("the subscription has no dead-letter topic, or it can't be looked up; pass Entity.DeadLetter to broker.Subscribe")
+	errNotCounted       = errors.New("deliveries are not counted, so the delivery limit is never reached; grant the Pub/Sub service agent roles/pubsub.subscriber on the subscription and roles/pubsub.publisher on the dead-letter topic") // PS-F-44
+	errUnordered        = errors.New("an earlier message of the key is not settled yet")
+	errKeylessUnordered = errors.New("an earlier message without a key is not settled yet, and Google's emulator treats such messages as one key; give each message a Key, or remove Entity.Ordered")
+	errEarlierKey       = errors.New("not sent, because an earlier message with this key failed and sending would break the key's order")
 )
 
 // kindOf maps a gRPC status to an error of package broker.

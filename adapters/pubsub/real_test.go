@@ -126,6 +126,16 @@ func TestReal(t *testing.T) {
 			}
 			ack(t, r, ds...)
 		}
+		if once && os.Getenv("ONCELINE_PUBSUB") == "" {
+			// Google's emulator also orders the acks of messages without a key (PS-F-825).
+			_, p, r = real(func(e *broker.Entity) { e.Ordered = true })
+			at.Publish(t, p, broker.Message{ID: "first", Body: []byte("1")}, broker.Message{ID: "second", Body: []byte("2")})
+			ds := at.Receive(t, r, 2)
+			if _, err := ds[1].Ack(t.Context()); !errors.Is(err, broker.ErrConflict) || !errors.Is(err, errKeylessUnordered) {
+				t.Errorf("ack ahead of an earlier message without a key: %v", err)
+			}
+			ack(t, r, ds...)
+		}
 		// Dead letters, by our own count and by the action.
 		e, p, r = real(func(e *broker.Entity) { e.MaxDeliveries, e.DeadLetter = 2, "dead" })
 		dead := broker.Entity{Topic: e.DeadLetter, Subscription: e.Subscription + "-dead"}

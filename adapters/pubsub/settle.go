@@ -299,6 +299,8 @@ func (r *receiver) applyAckResults(ops []*driver.Op, seconds int32, asked time.T
 		switch reason := why[heldOf(op).message().AckId]; {
 		case reason == "":
 			r.markSettled(op, seconds, asked)
+		case reason == unordered && !maybe && heldOf(op).message().GetMessage().GetOrderingKey() == "":
+			r.markUntouched(op, broker.ErrConflict, errKeylessUnordered) // PS-F-825
 		case reason == unordered && !maybe:
 			r.markUntouched(op, broker.ErrConflict, errUnordered)
 		case len(reason) >= len(transient) && reason[:len(transient)] == transient && reason != unordered:

@@ -30,10 +30,10 @@ func (c *model) checkOutcomes(d *delivery) {
 }
 
 // mayBeAheadOfKey reports whether s can get ErrConflict because an earlier message of its key is
-// unsettled. Pub/Sub refuses such an ack or dead letter on an ordered subscription.
+// unsettled. Pub/Sub refuses such an ack or dead letter on an ordered subscription. Google's
+// emulator also does so for messages without a key (PS-F-825).
 func mayBeAheadOfKey(d *delivery, s *settle) bool {
-	m := d.message
-	return m.topic.entities[d.by.role].Ordered && m.Key != "" && s.action != broker.Nack
+	return d.message.topic.entities[d.by.role].Ordered && s.action != broker.Nack
 }
 
 // isPlausibleExtension reports whether the new lease lasts about as long as the requested delay or the

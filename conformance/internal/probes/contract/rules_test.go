@@ -177,6 +177,13 @@ func TestPermittedCauseIsNoViolation(t *testing.T) {
 			when(permitted, func() { action = broker.Ack })
 			s.settle(d, action, broker.Unknown).outcome.Err = broker.ErrConflict
 		}},
+		"the ack of a message without a key may be ahead too": {ruleOutcome, func(s *script, permitted bool) {
+			s.topic.entities[working].Ordered = permitted
+			s.m.Key = ""
+			d := s.deliver(s.m, s.a)
+			s.settle(d, broker.DeadLetter, broker.Unknown).outcome.Err = broker.ErrUnsupported
+			s.settle(d, broker.Ack, broker.Unknown).outcome.Err = broker.ErrConflict
+		}},
 		"the broker has a low limit": {ruleDeadLetter, func(s *script, permitted bool) {
 			when(permitted, func() { s.topic.receiverLimits.CrashLimit = 5 })
 			s.c.role = deadLetters
