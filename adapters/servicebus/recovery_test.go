@@ -352,6 +352,7 @@ func TestReceiverHealth(t *testing.T) {
 				}
 			}
 			check("idle", true)
+			synctest.Wait() // an idle check is due now, and a cut during its send can leak a goroutine (SB-F-66)
 			n.down.Store(true)
 			n.Restart(true)
 			check("down", false)
