@@ -156,6 +156,8 @@ var sqsDeviations = map[string][]conformance.Deviation{
 	"elasticmq-fifo": {elasticMQSecondDelete, elasticMQCancelledDelete},
 	"moto-standard":  append(inMemory("moto 5.2.5", boundary.Twice), motoTooSlow),
 	"moto-fifo": append(inMemory("moto 5.2.5", boundary.Once), motoTooSlow,
+		conformance.Deviation{Claim: boundary.PublishDedupConcurrent, Answer: boundary.Twice,
+			Reason: "moto 5.2.5 compares an ID with the queue's messages before it takes the queue's lock, so two concurrent sends are occasionally both stored (SQS-F-745). AWS documents that a FIFO queue stores an ID once in five minutes. This was not measured on AWS."},
 		conformance.Deviation{Claim: boundary.PublishDedupAfterConsume, Answer: boundary.Twice,
 			Reason: "moto 5.2.5 compares an ID only with messages that are still in the queue. AWS documents that IDs are remembered for five minutes even after deletion, and LocalStack's tests recorded that on AWS."},
 		conformance.Deviation{Claim: boundary.PipelineCrossBroker, Answer: boundary.Twice,
