@@ -16,6 +16,9 @@ type Health struct {
 	//
 	// Errors that concern one message, such as ErrTooLarge, don't count. Nor does a
 	// cloud service's throttling, if another request has succeeded within ten seconds.
+	//
+	// If NATS or a Kafka share group withholds messages because of unsettled ones, a receiver
+	// that keeps fetching reports ErrBusy. The response to a lease renewal doesn't clear it.
 	Err error
 	// Stall is an [ErrStalled] that gives the reason if a consumer has messages but makes no
 	// progress. It is nil otherwise. A stall doesn't set Err, because the cause may be a slow
