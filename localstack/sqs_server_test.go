@@ -3,6 +3,7 @@ package localstack_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -126,12 +127,25 @@ func TestElasticMQ(t *testing.T) {
 	if !strings.Contains(*c.queue, e.Address()) {
 		t.Errorf("queue URL %s leads around the proxy", *c.queue)
 	}
-	if err := c.send(t.Context(), "kept"); err != nil {
+	const others = 100 // ElasticMQ already listens while it restores them
+	for i := range others {
+		if _, err := c.CreateQueue(t.Context(), &sqs.CreateQueueInput{QueueName: aws.String(fmt.Sprint("other", i))}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := c.send(t.Context(), "kept"); err != nil { // it waits until the queues are stored too
 		t.Fatal(err)
 	}
 	pid := e.Pid()
 	if err := e.Kill(t.Context()); err != nil {
 		t.Fatal(err)
+	}
+	restored, err := c.ListQueues(t.Context(), &sqs.ListQueuesInput{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(restored.QueueUrls) != others+1 {
+		t.Errorf("after the kill: %d queues, want %d", len(restored.QueueUrls), others+1)
 	}
 	gone(t, pid)
 	// ElasticMQ accepts requests before it has restored its messages.

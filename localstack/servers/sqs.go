@@ -1,8 +1,10 @@
 package servers
 
 import (
+	"bytes"
 	"context"
 	_ "embed"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"os"
@@ -32,8 +34,8 @@ const (
 // returns when it accepts clients. It needs Java 11 and, on first use, Maven to download
 // it from Maven Central. If either is missing, the error wraps [ErrNotInstalled].
 //
-// Queues and messages survive Restart and Kill, but the server accepts requests before it
-// has restored them. It accepts any credentials. Faults work as in package localstack/sqs.
+// Queues and messages survive Restart and Kill, but the messages can reappear shortly after
+// the call has returned. The server accepts any credentials. Faults work as in package localstack/sqs.
 func StartElasticMQ(ctx context.Context, options ...ServerOption) (*Server, error) {
 	c := newServerConfig(options)
 	java, version, err := findJava(ctx, 11, "ElasticMQ")
@@ -46,7 +48,7 @@ func StartElasticMQ(ctx context.Context, options ...ServerOption) (*Server, erro
 	}
 	e := &emulator.Core{Broker: emulator.SQSName, Components: map[string]string{"elasticmq": elasticMQRelease, "java": version}}
 	b := &launch.Server{
-		Name: "ElasticMQ " + elasticMQRelease, Config: c.Config,
+		Name: "ElasticMQ " + elasticMQRelease, Config: c.Config, Ready: hasRestoredQueues,
 		Command: func(dir string, port int) (launch.Command, error) {
 			file := filepath.Join(dir, "elasticmq.conf")
 			if err := os.WriteFile(file, elasticMQConfig(dir, e.Proxies[0].Addr(), port), 0o600); err != nil {
@@ -61,6 +63,17 @@ func StartElasticMQ(ctx context.Context, options ...ServerOption) (*Server, erro
 	return openSQSServer(ctx, e, b)
 }
 
+// elasticMQSentinel is a queue that ElasticMQ creates at each start, while it restores the stored queues.
+const elasticMQSentinel = "onceline-starting"
+
+// hasRestoredQueues reports whether ElasticMQ has restored its queues, and then deletes the sentinel. Before
+// that, the server already responds, and reports that a queue doesn't exist. A send waits for the
+// server's storage, which first restores all queues.
+func hasRestoredQueues(ctx context.Context, port int) bool {
+	request := map[string]string{"QueueUrl": "http://" + proxy.Loopback(port) + "/queue/" + elasticMQSentinel, "MessageBody": "ready"}
+	return callSQS(ctx, port, "SendMessage", request) && callSQS(ctx, port, "DeleteQueue", request)
+}
+
 // elasticMQConfig returns a configuration that puts the proxy's address into queue URLs.
 func elasticMQConfig(dir, front string, port int) []byte {
 	host, frontPort, _ := strings.Cut(front, ":")
@@ -68,9 +81,10 @@ func elasticMQConfig(dir, front string, port int) []byte {
 node-address { protocol = http, host = %q, port = %s, context-path = "" }
 rest-sqs { enabled = true, bind-hostname = "127.0.0.1", bind-port = %d, sqs-limits = strict }
 rest-stats { enabled = false }
+queues { %s {} }
 queues-storage { enabled = true, path = %q }
 messages-storage { enabled = true, driver-class-name = "org.h2.Driver", uri = %q }
-`, host, frontPort, port, filepath.Join(dir, "queues.conf"), "jdbc:h2:"+filepath.Join(dir, "messages")+";WRITE_DELAY=0")
+`, host, frontPort, port, elasticMQSentinel, filepath.Join(dir, "queues.conf"), "jdbc:h2:"+filepath.Join(dir, "messages")+";WRITE_DELAY=0")
 }
 
 // StartMoto runs moto, a third-party SQS emulator, in a child process, and returns when
@@ -86,7 +100,7 @@ func StartMoto(ctx context.Context, options ...ServerOption) (*Server, error) {
 		return nil, err
 	}
 	return openSQSServer(ctx, &emulator.Core{Broker: emulator.SQSName, Components: map[string]string{"moto": motoRelease}}, &launch.Server{
-		Name: "moto " + motoRelease, Config: c.Config,
+		Name: "moto " + motoRelease, Config: c.Config, Ready: listsQueues,
 		Command: func(dir string, port int) (launch.Command, error) {
 			return launch.Command{Name: "moto", Path: python, Dir: dir, Log: filepath.Join(dir, "server.log"),
 				Args: []string{"-m", "moto.server", "-H", "127.0.0.1", "-p", fmt.Sprint(port)}}, nil
@@ -94,26 +108,35 @@ func StartMoto(ctx context.Context, options ...ServerOption) (*Server, error) {
 	})
 }
 
+func listsQueues(ctx context.Context, port int) bool {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	return callSQS(ctx, port, "ListQueues", map[string]string{})
+}
+
+// callSQS sends a request to the server's own port, and reports whether it has succeeded.
+func callSQS(ctx context.Context, port int, action string, request map[string]string) bool {
+	body, _ := json.Marshal(request) // strings can always be encoded
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+proxy.Loopback(port)+"/", bytes.NewReader(body))
+	if err != nil {
+		return false
+	}
+	req.Close = true
+	req.Header.Set("X-Amz-Target", "AmazonSQS."+action)
+	req.Header.Set("Content-Type", "application/x-amz-json-1.0")
+	req.Header.Set("Authorization", "AWS4-HMAC-SHA256 Credential=local/20260101/us-east-1/sqs/aws4_request, SignedHeaders=host, Signature=none")
+
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return false
+	}
+	_ = resp.Body.Close()
+	return resp.StatusCode == http.StatusOK
+}
+
 // openSQSServer starts an SQS server behind the SQS fault proxy.
 func openSQSServer(ctx context.Context, e *emulator.Core, b *launch.Server) (*Server, error) {
-	client := &http.Client{Timeout: 2 * time.Second}
-	b.Ready = func(ctx context.Context, port int) bool {
-		req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+proxy.Loopback(port)+"/", strings.NewReader("{}"))
-		if err != nil {
-			return false
-		}
-		req.Header.Set("X-Amz-Target", "AmazonSQS.ListQueues")
-		req.Header.Set("Content-Type", "application/x-amz-json-1.0")
-		req.Header.Set("Authorization", "AWS4-HMAC-SHA256 Credential=local/20260101/us-east-1/sqs/aws4_request, SignedHeaders=host, Signature=none")
-		resp, err := client.Do(req)
-		if err != nil {
-			return false
-		}
-		_ = resp.Body.Close()
-		return resp.StatusCode == http.StatusOK
-	}
 	b.Front = func(address string) (launch.Front, error) {
-		client.CloseIdleConnections()
 		return sqsproxy.New(address, &e.Faults, &e.Tracer), nil
 	}
 	e.CheckAPI = sqsproxy.CheckAPI
@@ -142,7 +165,7 @@ func StartLocalStack(ctx context.Context, options ...ServerOption) (*Server, err
 		return nil, err
 	}
 	return openSQSServer(ctx, &emulator.Core{Broker: emulator.SQSName, Components: map[string]string{"localstack": localStackRelease}}, &launch.Server{
-		Name: "LocalStack " + localStackRelease, Config: c.Config,
+		Name: "LocalStack " + localStackRelease, Config: c.Config, Ready: listsQueues,
 		// A clean stop can wait forever for requests whose clients have gone, and there is no
 		// data to save.
 		Halt: func(p *launch.Process) { _ = p.Kill() },
