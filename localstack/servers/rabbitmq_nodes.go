@@ -120,17 +120,34 @@ func (b *rabbitServer) Start(ctx context.Context, dir string) error {
 		all[n] = n
 	}
 	err := error(nil)
-	if _, missing := os.Stat(filepath.Join(dir, "node-0", "data")); missing != nil {
+	_, missing := os.Stat(filepath.Join(dir, "node-0", "data"))
+	if missing != nil {
 		// In a new cluster, node 0 must be running before the others can join it.
 		err, all = b.startNodes(ctx, 0), all[1:]
 	}
 	if err == nil {
 		err = b.startNodes(ctx, all...)
 	}
+	if err == nil && missing == nil {
+		err = b.awaitElections(ctx)
+	}
 	if err != nil {
 		return errors.Join(err, b.killRunning())
 	}
 	b.config.ReportProgress("RabbitMQ %s: ready", b.version)
+	return nil
+}
+
+// awaitElections waits until the restored quorum queues have leaders. A node accepts clients earlier, but
+// if one then deletes such a queue, other queues of the node can stop working (RMQ-F-835). The wait ends
+// after 4 s, because a queue that a kill has damaged never gets a leader (RMQ-F-42).
+func (b *rabbitServer) awaitElections(ctx context.Context) error {
+	const expression = `Deadline = erlang:monotonic_time(millisecond) + 4000, ` +
+		`[catch ra:members(amqqueue:get_pid(Q), max(1, Deadline - erlang:monotonic_time(millisecond))) || ` +
+		`Q <- rabbit_amqqueue:list_by_type(rabbit_quorum_queue)], "done"`
+	if _, err := b.eval(ctx, expression); err != nil {
+		return fmt.Errorf("localstack: rabbitmq: wait for the queues' leaders: %w", err)
+	}
 	return nil
 }
 

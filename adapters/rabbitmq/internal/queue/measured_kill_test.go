@@ -3,6 +3,8 @@ package queue
 import (
 	"context"
 	"errors"
+	"fmt"
+	"maps"
 	"testing"
 	"time"
 
@@ -54,6 +56,30 @@ func TestMeasuredYoungQueue(t *testing.T) {
 	}
 	ch = m.channel(t)
 	mustAcked(t, put(t, ch, "", m.declare(t, ch, "young", "quorum", nil), "3"))
+}
+
+// The deletion of a queue that has no leader yet can break at-least-once dead-lettering on its whole
+// node (RMQ-F-835). So Restart must return only after the elections.
+func TestMeasuredDeletionAfterARestart(t *testing.T) {
+	m := measured{rabbittest.Start(t)}
+	args := amqp.Table{argDeadExchange: ""}
+	maps.Copy(args, atLeastOnceArgs)
+	ch := m.channel(t)
+	var queues []string
+	for i := range 20 {
+		queues = append(queues, m.declare(t, ch, fmt.Sprint("old", i), "quorum", args))
+	}
+	if err := m.Restart(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+
+	ch = m.channel(t)
+	for _, q := range queues {
+		if _, err := ch.QueueDelete(q, false, false, false); err != nil {
+			t.Fatal(err)
+		}
+	}
+	mustAcked(t, put(t, ch, "", m.declare(t, ch, "new", "quorum", args), "1"))
 }
 
 // TestMeasuredCluster answers what one node can't.
