@@ -3,11 +3,13 @@ package nats
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/messaging/entities"
 	"github.com/onceline/onceline/internal/messaging/redrive"
 )
 
@@ -72,3 +74,17 @@ func (c *conn) isGroupIdle(ctx context.Context, first *jetstream.ConsumerInfo) b
 
 // AddressName implements redrive.Addressee.
 func (r *receiver) AddressName() string { return r.source }
+
+var _ entities.SourceMatcher = (*conn)(nil)
+
+// MatchSource implements entities.SourceMatcher. The topic may be in a stream of any name.
+func (c *conn) MatchSource(ctx context.Context, e broker.Entity) (func(string) bool, error) {
+	name := e.Subscription
+	switch stream, consumer, err := c.locateGroup(ctx, e); {
+	case err == nil:
+		name = stream + "/" + consumer
+	case !errors.Is(err, jetstream.ErrStreamNotFound) && !c.lookupDenied(err):
+		return nil, wrapError(ctx, err, "look up group %s of %s", e.Group, e.Topic)
+	}
+	return func(source string) bool { return source == name }, nil
+}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/messaging/entities"
 	"github.com/onceline/onceline/internal/messaging/filters/pubsubfilter"
 	"github.com/onceline/onceline/internal/messaging/redrive"
 )
@@ -51,3 +52,11 @@ func (c *conn) RedriveRoute(ctx context.Context, m *broker.DeadLetteredMessage, 
 
 // AddressName implements redrive.Addressee. It omits the project, which has an ID and a number.
 func (r *receiver) AddressName() string { return path.Base(r.name) }
+
+var _ entities.SourceMatcher = (*conn)(nil)
+
+// MatchSource implements entities.SourceMatcher. A dead letter records the subscription's full name.
+func (c *conn) MatchSource(_ context.Context, e broker.Entity) (func(string) bool, error) {
+	name, err := c.subscriptionName(e.Subscription)
+	return func(source string) bool { return source == name }, err
+}

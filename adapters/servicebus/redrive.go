@@ -11,6 +11,7 @@ import (
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
+	"github.com/onceline/onceline/internal/messaging/entities"
 	"github.com/onceline/onceline/internal/messaging/filters/sqlfilter"
 	"github.com/onceline/onceline/internal/messaging/redrive"
 )
@@ -120,3 +121,13 @@ func (m filterInput) System(name string) (any, bool) {
 
 // AddressName implements redrive.Addressee.
 func (r *receiver) AddressName() string { return strings.ToLower(r.src.subscription) }
+
+var _ entities.SourceMatcher = (*conn)(nil)
+
+// MatchSource implements entities.SourceMatcher. A subscription's name has two forms, and ignores case.
+func (c *conn) MatchSource(_ context.Context, e broker.Entity) (func(string) bool, error) {
+	return func(name string) bool {
+		src, _ := parseSource(name)
+		return strings.EqualFold(src.topic, e.Topic) && strings.EqualFold(src.subscription, e.Group)
+	}, nil
+}

@@ -33,6 +33,7 @@ var _ interface {
 	entities.Defaulter
 	entities.GroupCounter
 	entities.GroupLocator
+	entities.SourceMatcher
 	redrive.Router
 } = (*adoptingConn)(nil)
 
@@ -248,6 +249,18 @@ func (c *adoptingConn) RedriveRoute(ctx context.Context, m *broker.DeadLetteredM
 		l = c.sns
 	}
 	return l.RedriveRoute(ctx, m, topic)
+}
+
+// MatchSource implements entities.SourceMatcher.
+func (c *adoptingConn) MatchSource(ctx context.Context, e broker.Entity) (func(string) bool, error) {
+	l, err := c.findLayout(ctx, e)
+	if err != nil {
+		return nil, err
+	}
+	if e.Subscription, err = l.Subscription(e); err != nil {
+		return nil, err
+	}
+	return l.MatchSource(ctx, e)
 }
 
 // ListGroups implements driver.ListingConn. If a topic has both layouts, the queues of the layout that

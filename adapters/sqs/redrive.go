@@ -12,6 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sns"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/messaging/entities"
 	"github.com/onceline/onceline/internal/messaging/filters/snsfilter"
 	"github.com/onceline/onceline/internal/messaging/redrive"
 )
@@ -131,4 +132,31 @@ func (c *conn) hasFilters(ctx context.Context, t *Queue) (bool, error) {
 		}
 	}
 	return false, nil
+}
+
+var _ entities.SourceMatcher = (*conn)(nil)
+
+// MatchSource implements entities.SourceMatcher. Only a lookup shows whether the queue's name ends in .fifo.
+func (c *conn) MatchSource(ctx context.Context, e broker.Entity) (func(string) bool, error) {
+	r, err := c.queueRef(e.Subscription)
+	if err != nil {
+		return nil, err
+	}
+	q, err := c.findQueue(ctx, r)
+	if absent(err) {
+		return func(source string) bool { return label(source) == r.base }, nil
+	} else if err != nil {
+		return nil, err
+	}
+
+	if c.topics == nil { // a plain queue's name doesn't include its group
+		tags, err := c.readTags(ctx, q)
+		if err != nil {
+			return nil, err
+		}
+		if owner := tags[tagGroup]; owner != "" && owner != e.Group {
+			return nil, broker.Errorf(broker.ErrNotFound, nil, "group %s: queue %s belongs to group %s", e.Group, q.Name, owner)
+		}
+	}
+	return func(source string) bool { return source == q.Name }, nil
 }

@@ -22,6 +22,11 @@ func newDeadLetters() *cobra.Command {
 		Long: `List, redrive or delete the messages of a dead-letter topic. Listing never removes a message or
 spends one of its deliveries. A crash during a redrive or a delete loses nothing.
 
+--url with --topic and --group selects the messages that failed in that group. They are read from the
+dead-letter topic that the broker stores for the group, or else from TOPIC.GROUP.dead, unless you
+give --dead-letter. A message that doesn't record its group is skipped, with exit code 3. Without
+--url, --dead-letter or --subscription, --group means a service's database, even if $ONCELINE_URL is set.
+
 A message is selected if it passes every filter: --id, --reason, --source-topic, --since and
 --before. Long work prints its progress to standard error every 5 s.
 
@@ -44,7 +49,7 @@ interrupted, or messages may have been missed, for example because a consumer ho
 func newDeadLettersList() *cobra.Command {
 	var f deadLetterFlags
 	cmd := &cobra.Command{
-		Use:   "list --url URL --dead-letter TOPIC",
+		Use:   "list --url URL (--topic TOPIC --group GROUP | --dead-letter TOPIC)",
 		Short: "Show dead-lettered messages without consuming them",
 		Long: `Print each selected message with its ID, reason, source, time of failure, headers and body.
 Listing never removes a message or spends one of its deliveries. Control characters are shown as
@@ -58,14 +63,14 @@ are recorded, source, source_topic, attempts and failed_at. "pub --json" accepts
 
 Exit codes: 0 the list is complete, or --limit was reached; 1 an --id matched no message; 2 a wrong
 command line, or the broker can't list safely; 3 the broker is unreachable, or the list is incomplete.`,
-		Example: `  onceline dead-letters list --url nats://127.0.0.1:4222 --dead-letter orders.dead --limit 10
+		Example: `  onceline dead-letters list --url nats://127.0.0.1:4222 --topic orders --group billing --limit 10
   onceline dead-letters list --url URL --dead-letter orders.dead --since 2h --json`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := f.parse(cmd); err != nil {
 				return err
 			}
-			return withBroker(cmd, f.url, f.List)
+			return withBroker(cmd, f.url, f.InGroup(f.List))
 		},
 	}
 	f.register(cmd)
@@ -78,7 +83,7 @@ command line, or the broker can't list safely; 3 the broker is unreachable, or t
 func newDeadLettersRedrive() *cobra.Command {
 	var f deadLetterFlags
 	cmd := &cobra.Command{
-		Use:   "redrive --url URL --dead-letter TOPIC --topic TOPIC",
+		Use:   "redrive --url URL --topic TOPIC (--group GROUP | --dead-letter TOPIC)",
 		Short: "Move selected dead-lettered messages back to their group",
 		Long: `Send each selected message back to the group of --topic in which it failed, and remove it once the
 broker has the copy. Without a filter, every message is selected. A message stays and is reported
@@ -97,7 +102,7 @@ message that fails again is not moved a second time. After a crash, run the comm
 Exit codes: 0 every selected message was moved; 1 an --id matched no message, or a selected message
 was left; 2 a wrong command line, or the broker can't do this safely; 3 the broker is unreachable,
 the command was interrupted, or messages may have been missed.`,
-		Example: `  onceline dead-letters redrive --url URL --dead-letter orders.dead --topic orders --id order-17
+		Example: `  onceline dead-letters redrive --url URL --topic orders --group billing --id order-17
   onceline dead-letters redrive --url URL --dead-letter orders.dead --topic orders --reason timeout --dry-run`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -109,11 +114,11 @@ the command was interrupted, or messages may have been missed.`,
 			case f.Topic == f.deadLetter:
 				return errors.New("dead-letters: --dead-letter and --topic are the same")
 			}
-			return withBroker(cmd, f.url, f.Redrive)
+			return withBroker(cmd, f.url, f.InGroup(f.Redrive))
 		},
 	}
 	f.register(cmd)
-	cmd.Flags().StringVar(&f.Topic, "topic", "", "topic to publish to")
+	cmd.Flags().Lookup("topic").Usage = "topic to publish to, and of --group"
 	cmd.Flags().Int64Var(&f.Limit, "limit", 0, "select at most this many messages (default no limit)")
 	cmd.Flags().BoolVar(&f.AnySource, "any-source", false, "also move messages that failed in another topic, to all groups of --topic")
 	cmd.Flags().BoolVar(&f.AllGroups, "all-groups", false, "publish to all groups of --topic, without checking that any gets the messages")
@@ -127,7 +132,7 @@ func newDeadLettersDelete() *cobra.Command {
 	var f deadLetterFlags
 	var all bool
 	cmd := &cobra.Command{
-		Use:   "delete --url URL --dead-letter TOPIC (FILTER... | --all)",
+		Use:   "delete --url URL (--topic TOPIC --group GROUP | --dead-letter TOPIC) (FILTER... | --all)",
 		Short: "Delete selected dead-lettered messages",
 		Long: `Delete each selected message permanently. Give a filter, or --all to delete every message.
 To keep a copy, first run "onceline dead-letters list --json" with the same filter.
@@ -138,7 +143,7 @@ run and the real run, so a dry run of dead letters prints the --before that leav
 Exit codes: 0 every selected message was deleted; 1 an --id matched no message; 2 a wrong command
 line, or the broker can't do this safely; 3 the broker is unreachable, the command was
 interrupted, or messages may have been missed.`,
-		Example: `  onceline dead-letters delete --url URL --dead-letter orders.dead --reason 'invalid character' --dry-run
+		Example: `  onceline dead-letters delete --url URL --topic orders --group billing --reason 'invalid character' --dry-run
   onceline dead-letters delete --url URL --dead-letter orders.dead --before 30d`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -148,7 +153,7 @@ interrupted, or messages may have been missed.`,
 			case all == slices.ContainsFunc(deadLetterFilters, cmd.Flags().Changed):
 				return errors.New("dead-letters: give either a filter (--id, --reason, --source-topic, --since, --before) or --all")
 			}
-			return withBroker(cmd, f.url, f.Delete)
+			return withBroker(cmd, f.url, f.InGroup(f.Delete))
 		},
 	}
 	f.register(cmd)
@@ -170,6 +175,8 @@ var deadLetterFilters = []string{"id", "reason", "source-topic", "since", "befor
 func (f *deadLetterFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	brokerFlag(flags, &f.url, "url", urlEnv, "broker URL; see 'onceline help urls'")
+	flags.StringVar(&f.Topic, "topic", "", "topic of --group")
+	flags.StringVar(&f.Group, "group", "", "select the messages that failed in this group")
 	flags.StringVar(&f.deadLetter, "dead-letter", "", "dead-letter topic; its group "+broker.DeadLetterGroup+" is read")
 	flags.StringVar(&f.From.Subscription, "subscription", "", "native name of the dead-letter subscription, in place of --dead-letter")
 	flags.StringArrayVar(&f.Filter.IDs, "id", nil, "select the messages with this `ID`; repeatable")
@@ -189,6 +196,9 @@ func (f *deadLetterFlags) parse(cmd *cobra.Command) error {
 			return fmt.Errorf("dead-letters: --%s is empty", name)
 		}
 	}
+	if err := f.checkEntities(cmd); err != nil {
+		return fmt.Errorf("dead-letters: %w", err)
+	}
 	now := time.Now()
 	since, sinceErr := parseTimeFlag("since", f.since, now, plainTimes)
 	before, beforeErr := parseTimeFlag("before", f.before, now, plainTimes)
@@ -197,8 +207,6 @@ func (f *deadLetterFlags) parse(cmd *cobra.Command) error {
 		return fmt.Errorf("dead-letters: %w", err)
 	case f.before != "" && !since.Before(before):
 		return errors.New("dead-letters: --since must be earlier than --before")
-	case (f.deadLetter == "") == (f.From.Subscription == ""):
-		return errors.New("dead-letters: give either --dead-letter or --subscription")
 	case f.Limit < 0:
 		return errors.New("dead-letters: --limit must not be negative")
 	case f.ids == "position":
@@ -212,6 +220,26 @@ func (f *deadLetterFlags) parse(cmd *cobra.Command) error {
 		f.Filter.Match = func(m *broker.DeadLetteredMessage) bool {
 			return (f.sourceTopic == "" || m.SourceTopic == f.sourceTopic) && (strings.Contains(m.Reason, f.Reason) || hasTitle(m.Reason))
 		}
+	}
+	return nil
+}
+
+// checkEntities validates the flags that name the dead letters and their group. An unset shell
+// variable must not widen the selection.
+func (f *deadLetterFlags) checkEntities(cmd *cobra.Command) error {
+	given := cmd.Flags().Changed
+	isNamed := f.deadLetter != "" || f.From.Subscription != ""
+	switch {
+	case given("group") && f.Group == "":
+		return errors.New("--group is empty")
+	case given("group") && f.Topic == "":
+		return errors.New("--group needs --topic")
+	case given("topic") && !given("group") && cmd.Name() != "redrive":
+		return errors.New("on a broker, --topic needs --group; --source-topic selects the messages of all groups of a topic")
+	case f.deadLetter != "" && f.From.Subscription != "":
+		return errors.New("give either --dead-letter or --subscription")
+	case !isNamed && f.Group == "":
+		return errors.New("give --topic and --group, or either --dead-letter or --subscription")
 	}
 	return nil
 }

@@ -122,22 +122,27 @@ func addDatabaseFlags(cmd *cobra.Command) {
 	flags, onBroker := cmd.Flags(), cmd.RunE
 	secretFlag(flags, &address, "database", database.OutboxEnv, "the database of a service built on package onceline: postgres://…, mysql://… or a SQLite file")
 	flags.StringVar(&schema, "schema", "", "PostgreSQL schema of the tables (default by search_path)")
-	added := []string{"database", "schema", "waiting"}
-	for _, name := range []string{"topic", "group"} {
-		usage := "with --database, select the messages of this " + name
-		if flag := flags.Lookup(name); flag != nil {
-			flag.Usage += "; " + usage
-		} else {
-			flags.String(name, "", usage)
-			added = append(added, name)
-		}
+	if onBroker == nil {
+		flags.String("topic", "", "select the messages of this topic")
+		flags.String("group", "", "select the messages of this group")
+	} else {
+		flags.Lookup("topic").Usage += "; with --database, select the messages of this topic"
 	}
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		databaseOnly := []string{"database", "schema", "waiting"}
+		i := slices.IndexFunc(databaseOnly, flags.Changed)
 		namesBroker := slices.ContainsFunc([]string{"url", "dead-letter", "subscription"}, flags.Changed)
-		switch i := slices.IndexFunc(added, flags.Changed); {
+		namesNeither := onBroker != nil && address == "" && i < 0
+		switch {
 		case namesBroker && i >= 0:
-			return fmt.Errorf("dead-letters: --%s applies to a database, and can't be combined with --url, --dead-letter or --subscription", added[i])
-		case namesBroker, onBroker != nil && address == "" && i < 0:
+			return fmt.Errorf("dead-letters: --%s applies to a database, and can't be combined with --url, --dead-letter or --subscription", databaseOnly[i])
+		case namesBroker:
+			return onBroker(cmd, args)
+		case namesNeither && (flags.Changed("topic") || flags.Changed("group")):
+			// $ONCELINE_URL is not enough. A service's group would seem to have no dead letters.
+			return fmt.Errorf("dead-letters: no database: give --database, or set %s; for the dead letters in a broker, give --url", database.OutboxEnv)
+		case namesNeither:
 			return onBroker(cmd, args)
 		}
 		s, err := parseDatabaseMode(cmd)

@@ -44,17 +44,23 @@ func inMemory(t *testing.T, f func(shell)) {
 	})
 }
 
+// onEmulator returns a shell for a new emulator of the named broker.
+func onEmulator(t *testing.T, name string) shell {
+	t.Helper()
+	stack, err := localstack.Start(t.Context(), name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = stack.Close(context.Background()) })
+	return shell{t, testnet.WithKey(stack.URL(name))}
+}
+
 func TestSameCommandsOnEveryBroker(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"sqs", "pubsub", "servicebus", "rabbitmq", "nats", "kafka"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			stack, err := localstack.Start(t.Context(), name)
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { _ = stack.Close(context.Background()) })
-			s := shell{t, testnet.WithKey(stack.URL(name))}
+			s := onEmulator(t, name)
 			// The only waits that end by time are those on a topic that is still empty.
 			const billing, one = "sub --url URL --topic shop.orders --group billing --dead-letter shop.orders.dead", " --count 1 --wait 1m"
 			s.run(0, "", "pub --url URL --topic shop.orders --ensure --fan-out")

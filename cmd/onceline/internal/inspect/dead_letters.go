@@ -26,17 +26,20 @@ type DeadLetters struct {
 	From   broker.Entity
 	Filter deadletter.Filter
 	Reason string // --reason, which Filter applies
+	Group  string // for InGroup
 	// ID, if not nil, returns the ID of a message, or "" to keep the adapter's.
 	ID func(*broker.Message) string
 
 	Limit      int64         // the most messages to select; zero means no limit
 	JSON, Full bool          // for List
-	Topic      string        // for Redrive
+	Topic      string        // for Redrive and InGroup
 	AnySource  bool          // for Redrive
 	AllGroups  bool          // for Redrive
 	Unchecked  bool          // for Redrive
 	Window     time.Duration // for Redrive
 	DryRun     bool          // for Redrive and Delete
+
+	withoutSource int64 // messages that InGroup has skipped because they record no group
 }
 
 // deadLetterScan is the state of one scan of the dead letters.
@@ -93,6 +96,8 @@ func (p *deadLetterScan) finish(err error, left int64) error {
 	}
 	if p.Limit > 0 && p.selected.Load() == p.Limit {
 		clear(p.unmatched) // the scan may have stopped before these
+	} else if err == nil {
+		err = p.errWithoutSource()
 	}
 	if err == nil || errors.Is(err, broker.ErrIncomplete) {
 		for _, id := range slices.Sorted(maps.Keys(p.unmatched)) {

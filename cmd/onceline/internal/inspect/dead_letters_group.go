@@ -1,0 +1,90 @@
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"io"
+
+	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/broker/driver"
+	"github.com/onceline/onceline/cmd/onceline/internal/cli"
+	"github.com/onceline/onceline/internal/messaging/entities"
+	"github.com/onceline/onceline/internal/messaging/redrive"
+)
+
+// Action is [DeadLetters.List], [DeadLetters.Redrive] or [DeadLetters.Delete].
+type Action = func(ctx context.Context, c broker.Conn, stdout, stderr io.Writer) error
+
+// InGroup limits an action of d to the messages that failed in d.Group of d.Topic, if d.Group is set.
+// Unless d.From is set, the action reads the group's dead-letter topic.
+func (d *DeadLetters) InGroup(action Action) Action {
+	if d.Group == "" {
+		return action
+	}
+	return func(ctx context.Context, c broker.Conn, stdout, stderr io.Writer) error {
+		if err := d.selectGroup(ctx, c); err != nil {
+			return cli.Classify(err)
+		}
+		return action(ctx, c, stdout, stderr)
+	}
+}
+
+func (d *DeadLetters) selectGroup(ctx context.Context, c broker.Conn) error {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+
+	group := broker.Entity{Topic: d.Topic, Group: d.Group}
+	isGroup, err := matchSource(ctx, c, group)
+	if err != nil {
+		return err
+	}
+	if d.From.Topic == "" && d.From.Subscription == "" {
+		if d.From, err = entities.DeadLettersOf(ctx, c, group); err != nil {
+			return err
+		}
+		if d.From.Topic == "" {
+			return broker.Errorf(broker.ErrInvalid, nil, "group %s has no dead-letter topic; give --dead-letter in place of --topic and --group", d.Group)
+		}
+	}
+
+	// Another group can use any topic for its dead letters, even this group's default.
+	others := d.Filter.Match
+	d.Filter.Match = func(m *broker.DeadLetteredMessage) bool {
+		if others != nil && !others(m) {
+			return false
+		}
+		if m.Source == "" {
+			d.withoutSource++
+			return false
+		}
+		return isGroup(m.Source)
+	}
+	return nil
+}
+
+// matchSource returns a function that reports whether a dead letter's Source is the group e.
+func matchSource(ctx context.Context, c broker.Conn, e broker.Entity) (func(source string) bool, error) {
+	var resolve redrive.Resolver
+	if !c.As(&resolve) {
+		return nil, broker.Errorf(broker.ErrUnsupported, nil, "group %s: the adapter has no groups; give only --dead-letter or --subscription", e.Group)
+	}
+	e, err := resolve(e)
+	if err != nil {
+		return nil, err
+	}
+
+	adapter, _ := driver.Unwrap(c)
+	if matcher, ok := adapter.(entities.SourceMatcher); ok {
+		return matcher.MatchSource(ctx, e)
+	}
+	return func(source string) bool { return source == e.Subscription }, nil
+}
+
+// errWithoutSource returns ErrIncomplete if the group's selection has skipped messages that may be its own.
+func (d *DeadLetters) errWithoutSource() error {
+	if d.withoutSource == 0 {
+		return nil
+	}
+	return broker.Errorf(broker.ErrIncomplete, nil, "--group skipped %s without a recorded group; to select such messages, name %s without --group",
+		formatMessageCount(d.withoutSource), cmp.Or(d.From.Topic, d.From.Subscription))
+}
