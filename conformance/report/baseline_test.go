@@ -17,3 +17,19 @@ func TestAnswerBelowTheBaselineIsNotCalledWeakerThanDeclared(t *testing.T) {
 		t.Error("the JSON has a verdict that is not in its schema")
 	}
 }
+
+func TestSummaryNamesWhyAnAnswerIsMarked(t *testing.T) {
+	for words, reason := range map[string]string{"weaker than the baseline": report.BelowBaseline + "sent instead of confirmed", "bug": "BUG: it is wrong"} {
+		f := report.Finding{Claim: "settle.answer", Observed: "sent", Declared: "sent", Verdict: report.Weaker, Reason: reason}
+		r := reportOfRun(report.Target{Name: "mine", Findings: []report.Finding{f}}, report.Summary{})
+
+		wantInOrder(t, render(t, report.WriteHTML, r), `<abbr title="`+words+`">`)
+		wantInOrder(t, render(t, report.WriteCoverageTable, r), words+". Exactly-once ends")
+	}
+}
+
+func TestMatrixLegendExplainsAnAnswerBelowTheBaseline(t *testing.T) {
+	f := report.Finding{Claim: "settle.answer", Observed: "sent", Declared: "sent", Verdict: report.Weaker, Reason: report.BelowBaseline + "sent instead of confirmed"}
+	r := reportOfRun(report.Target{Name: "mine", Findings: []report.Finding{f}}, report.Summary{})
+	wantInOrder(t, render(t, report.WriteMarkdown, r), "unless marked ▼ weaker than declared or the baseline")
+}

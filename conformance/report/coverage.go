@@ -71,7 +71,12 @@ type Statement struct {
 	// Verdict is the worst verdict among the findings on which the statement is based. It is
 	// empty if there are none.
 	Verdict Verdict `json:"verdict,omitempty"`
+
+	label Verdict // bug or belowBaseline, if that is shown in place of Verdict
 }
+
+// shownVerdict returns the verdict that a summary for people shows.
+func (s Statement) shownVerdict() Verdict { return cmp.Or(s.label, s.Verdict) }
 
 const (
 	notTested        = "not tested"
@@ -216,6 +221,7 @@ func (t *Target) state(decide func(*answers) Statement) Statement {
 	a := &answers{Target: t}
 	s := decide(a)
 	s.Verdict = Worst(a.verdicts...)
+	s.label = Worst(a.labels...)
 	return s
 }
 

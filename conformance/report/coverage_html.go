@@ -30,7 +30,8 @@ type hopView struct {
 type statementView struct {
 	Statement
 	Label   string
-	Differs string
+	Differs string // the verdict's symbol; empty if the answer is as declared
+	Why     string // the verdict's words
 	Anchor  string // links to the evidence; empty if the claim has no finding
 }
 
@@ -56,7 +57,7 @@ func (v *view) picture() []brokerView {
 func (v *view) track(c *Coverage) trackView {
 	target := v.Targets[slices.IndexFunc(v.Targets, func(t targetView) bool { return t.Name == c.Target })]
 	link := func(label string, s Statement) statementView {
-		return statementView{Statement: s, Label: label, Differs: s.differs(), Anchor: v.cite(target.Index, label, s)}
+		return statementView{Statement: s, Label: label, Differs: s.differs(), Why: s.shownVerdict().Words(), Anchor: v.cite(target.Index, label, s)}
 	}
 	statements := [3][]statementView{
 		{link("retried publish", c.RetriedPublish)},

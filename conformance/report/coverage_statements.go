@@ -14,6 +14,7 @@ import (
 type answers struct {
 	*Target
 	verdicts []Verdict
+	labels   []Verdict // for Statement.label
 }
 
 // find returns the worst finding that answers claim, or an empty one. An answer from a
@@ -29,6 +30,11 @@ func (a *answers) find(claim boundary.Claim) *Finding {
 		case f.Verdict.Class() != Broken:
 			found = append(found, f)
 			a.verdicts = append(a.verdicts, f.Verdict)
+			if f.IsBug() {
+				a.labels = append(a.labels, bug)
+			} else if f.isBelowBaseline() {
+				a.labels = append(a.labels, belowBaseline)
+			}
 		}
 	}
 	return cmp.Or(found.worst(), &Finding{})

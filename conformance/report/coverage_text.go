@@ -54,18 +54,19 @@ func (s Statement) marked() string {
 }
 
 func (s Statement) differs() string {
-	if s.Verdict == "" || s.Verdict == Equal {
+	v := s.shownVerdict()
+	if v == "" || v == Equal {
 		return ""
 	}
-	return s.Verdict.Symbol()
+	return v.Symbol()
 }
 
 // coverageLegend explains the marks and terms of rows.
 func coverageLegend(rows []Coverage) string {
 	legend := riskLegend(Safe, MayDuplicate, MayLose)
-	for _, v := range []Verdict{Weaker, Stronger, Deviates} {
+	for _, v := range []Verdict{Weaker, belowBaseline, Stronger, Deviates, bug} {
 		if slices.ContainsFunc(rows, func(c Coverage) bool {
-			return slices.ContainsFunc(slices.Concat(coverageColumns, oncelineColumns), func(col coverageColumn) bool { return col.cell(&c).Verdict == v })
+			return slices.ContainsFunc(slices.Concat(coverageColumns, oncelineColumns), func(col coverageColumn) bool { return col.cell(&c).shownVerdict() == v })
 		}) {
 			legend += ", " + v.Symbol() + " " + v.Words()
 		}

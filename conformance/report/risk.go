@@ -133,6 +133,12 @@ func (f *Finding) marked() string {
 
 // matrixLegend explains the symbols that Finding.marked uses.
 func (r *Report) matrixLegend() string {
+	explain := func(v Verdict) string {
+		if v == Weaker && r.countBelowBaseline() > 0 { // both have one symbol
+			return v.Symbol() + " " + v.Words() + " or the baseline"
+		}
+		return v.Symbol() + " " + r.verdictWords(v)
+	}
 	return riskLegend(Safe, MayDuplicate, MayLose, Neutral) + ". Answers match the adapter's declaration unless marked " +
-		strings.Join(mapSlice([]Verdict{Weaker, Stronger, Deviates, Failed}, func(v Verdict) string { return v.Symbol() + " " + r.verdictWords(v) }), ", ") + "."
+		strings.Join(mapSlice([]Verdict{Weaker, Stronger, Deviates, Failed}, explain), ", ") + "."
 }
