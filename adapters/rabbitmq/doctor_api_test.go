@@ -115,7 +115,7 @@ func TestOddResponsesNeverReadAsSafe(t *testing.T) {
 		"hidden consumers":   {map[string]string{"whoami": `{"tags":["management"]}`}, "auto-ack?"},
 		"a deleted policy":   {map[string]string{"queues": fmt.Sprintf(queue, `,"policy":"gone"`)}, "/q/q: unreadable?"},
 		"a lookahead":        {map[string]string{"operator-policies": `[{"name":"p","pattern":"^(?!amq)","apply-to":"queues","definition":{"expires":5}}]`}, "/q/q: unreadable?"},
-		"no members":         {map[string]string{"queues": `[{"name":"q","type":"stream","durable":true}]`}, "/q/q: replicas?"},
+		"no members":         {map[string]string{"queues": `[{"name":"q","type":"stream","durable":true}]`}, "q: replicas?"},
 		"another queue type": {map[string]string{"queues": `[{"name":"q","type":"rabbit_mqtt_qos0_queue"}]`}, "/q/q: unreadable?"},
 		"mirrors": {map[string]string{"queues": `[{"name":"q","type":"classic","durable":true,"policy":"ha"}]`,
 			"policies": `[{"name":"ha","definition":{"ha-mode":"all"}}]`}, "/q/q: replicas?"},

@@ -213,6 +213,15 @@ func namesSelect(x *examined) {
 	at.WantFindings(x, c, broker.Entity{Topic: "orders", Group: "biling"}, "orders: not-found?")
 	at.WantFindings(x, c, broker.Entity{Topic: "oders"}, "oders: not-found?")
 
+	// A stream has the same name and groups without queue=stream.
+	for _, e := range []broker.Entity{{Topic: "log"}, {Topic: "/log"}, {Topic: "log", Group: "stats"}} {
+		at.WantFindings(x, c, e, "single-server", "log.stats.dead: retention")
+	}
+	at.WantFindings(x, c, broker.Entity{Topic: "log", Group: "log"}, "single-server", "log: unreadable?")
+	if _, all := at.Findings(x, c, broker.Entity{}); all["log: retention~"].Found != "x-max-age=7D" {
+		x.Errorf("the stream is not listed as a topic with its own retention: %+v", all)
+	}
+
 	c = x.dial("guest:guest", Stream)
 	at.WantFindings(x, c, broker.Entity{Topic: "legacy"}, "legacy: not-found?")
 	at.WantFindings(x, c, broker.Entity{Topic: "log", Group: "stat"}, "log: not-found?")

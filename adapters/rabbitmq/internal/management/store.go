@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/internal/messaging/diagnosis"
 )
 
@@ -93,6 +94,23 @@ func (v *VHost) DescribeStream(q *Queue) (diagnosis.Store, []diagnosis.Finding) 
 		findings = append(findings, diagnosis.SizeLimit.Loss(s))
 	}
 	return store, findings
+}
+
+// StreamGroups returns the groups of a stream that the names of default dead-letter streams reveal.
+// Neither protocol lists the stored offsets, and a group has no setting of its own.
+func (v *VHost) StreamGroups(stream string) []string {
+	v.indexOnce.Do(func() {
+		v.streamGroups = map[string][]string{}
+		for name, q := range v.Queues {
+			rest := strings.TrimSuffix(name, ".dead")
+			dot := strings.LastIndexByte(rest, '.')
+			e := broker.Entity{Topic: rest[:max(dot, 0)], Group: rest[dot+1:]}
+			if q.Type == Stream && e.DeadLetters().Topic == name {
+				v.streamGroups[e.Topic] = append(v.streamGroups[e.Topic], e.Group)
+			}
+		}
+	})
+	return v.streamGroups[stream]
 }
 
 // RemoveFromOperatorPolicy returns the advice for a setting that no policy can override.

@@ -34,6 +34,9 @@ type VHost struct {
 
 	nodes   []string // the nodes whose names are known, sorted
 	servers int      // the size of the cluster, or a lower bound above 1
+
+	indexOnce    sync.Once
+	streamGroups map[string][]string // see StreamGroups
 }
 
 // Exchange is an exchange with its bindings.

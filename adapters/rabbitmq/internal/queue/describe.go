@@ -184,6 +184,9 @@ func (t *topology) routes(to destination) []management.Route {
 }
 
 func (t *topology) describeTopic(e broker.Entity) (diagnosis.Topic, error) {
+	if q := t.streamOf(e.Topic); q != nil {
+		return t.describeStream(q, e.Group), nil
+	}
 	to, err := t.locate(e.Topic)
 	if err != nil {
 		return diagnosis.Topic{}, err

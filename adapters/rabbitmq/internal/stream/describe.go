@@ -3,8 +3,6 @@ package stream
 import (
 	"context"
 	"fmt"
-	"strings"
-	"sync"
 
 	"github.com/onceline/onceline/adapters/rabbitmq/internal/management"
 	"github.com/onceline/onceline/broker"
@@ -19,9 +17,6 @@ func (c *conn) NewDescriber() diagnosis.Describer {
 type describer struct {
 	c   *conn
 	api management.Reader
-
-	indexOnce sync.Once
-	groups    map[string][]string // by stream, the groups that have a default dead-letter stream
 }
 
 func (d *describer) ListTopics(ctx context.Context) (topics []string, _ error) {
@@ -52,7 +47,7 @@ func (d *describer) Describe(ctx context.Context, e broker.Entity) (t diagnosis.
 		err = broker.Errorf(broker.ErrNotFound, nil, "stream %s", e.Topic)
 	default:
 		t.Store, t.Findings = v.DescribeStream(v.Queues[e.Topic])
-		groups = d.groupsOf(v, e.Topic)
+		groups = v.StreamGroups(e.Topic)
 	}
 	if err != nil {
 		return t, err
@@ -79,21 +74,4 @@ func (d *describer) lookUpGroup(ctx context.Context, e broker.Entity) (_ diagnos
 	stored, err := d.c.DescribeGroup(ctx, e)
 	letters := diagnosis.DeadLetters{Topic: stored.DeadLetter, Setting: diagnosis.Setting{Found: "the stream " + stored.DeadLetter, Advice: "Create it with Ensure."}}
 	return diagnosis.Group{Name: e.Group, Subscription: e.Subscription, DeadLetters: letters}, err
-}
-
-// groupsOf returns the groups that the names of dead-letter streams reveal. Neither protocol lists
-// the stored offsets, and a group has no setting of its own.
-func (d *describer) groupsOf(v *management.VHost, stream string) []string {
-	d.indexOnce.Do(func() {
-		d.groups = map[string][]string{}
-		for name, q := range v.Queues {
-			rest := strings.TrimSuffix(name, ".dead")
-			dot := strings.LastIndexByte(rest, '.')
-			e := broker.Entity{Topic: rest[:max(dot, 0)], Group: rest[dot+1:]}
-			if q.Type == management.Stream && e.DeadLetters().Topic == name {
-				d.groups[e.Topic] = append(d.groups[e.Topic], e.Group)
-			}
-		}
-	})
-	return d.groups[stream]
 }
