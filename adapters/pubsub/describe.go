@@ -200,6 +200,7 @@ func (d *describer) readSubscriptions(ctx context.Context, topic string, describ
 		return subs
 	}
 	described.NeedsGroup = d.describeNoGroup(topic)
+	described.KeepLetters = d.createGroup(topic, broker.DeadLetterGroup)
 
 	for _, name := range names {
 		if slices.ContainsFunc(subs, func(sub *pb.Subscription) bool { return sub.Name == name }) {

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/internal/messaging/diagnosis"
 )
 
@@ -46,14 +47,14 @@ func seconds(d time.Duration) string { return fmt.Sprintf("%ds", d/time.Second) 
 
 // describeNoGroup returns the setting of a topic without a subscription.
 func (d *describer) describeNoGroup(topic string) *diagnosis.Setting {
-	return &diagnosis.Setting{Found: "no subscription", Fact: "PS-F-120", Repair: d.keepMessages(topic),
+	return &diagnosis.Setting{Found: "no subscription", Fact: "PS-F-120", Repair: d.createGroup(topic, diagnosis.UnroutedGroup),
 		Advice: "The command only keeps the messages in a subscription. Create the groups that need them, or delete the topic."}
 }
 
-// keepMessages returns the command that creates the group which Ensure gives to a dead-letter topic.
-func (d *describer) keepMessages(topic string) string {
-	letters, _ := d.c.deadLetterGroup(topic) // the service has reported the topic's name
-	name, _ := d.c.subscriptionName(letters.Subscription)
+// createGroup returns the command that creates a group which keeps its messages as long as possible.
+func (d *describer) createGroup(topic, group string) string {
+	id, _ := d.c.Subscription(broker.Entity{Topic: topic, Group: group}) // the service has reported the topic's name
+	name, _ := d.c.subscriptionName(id)
 	return d.gcloud("subscriptions", "create", name, append([]string{"--topic=" + topic}, longestLife...)...)
 }
 
@@ -128,7 +129,7 @@ func (d *describer) addDeadLetters(ctx context.Context, g *diagnosis.Group, sub 
 	d.deadLetterTopics.Store(topic, nil)
 	g.Deliveries.Count = effectiveLimitOf(sub)
 	g.DeadLetters = diagnosis.DeadLetters{Topic: d.c.topicID(topic), Setting: diagnosis.Setting{Found: "dead_letter_topic=" + topic, Fact: "PS-F-27",
-		Repair: d.gcloud("topics", "create", topic) + " && " + d.keepMessages(topic)}}
+		Repair: d.gcloud("topics", "create", topic) + " && " + d.createGroup(topic, broker.DeadLetterGroup)}}
 
 	err := cmp.Or(d.checkAgent(ctx, d.c.subs.GetIamPolicy, sub.Name, "roles/pubsub.subscriber"),
 		d.checkAgent(ctx, d.c.topics.GetIamPolicy, topic, "roles/pubsub.publisher"))

@@ -104,8 +104,11 @@ func (d *describer) addSubscriptions(ctx context.Context, described *diagnosis.T
 	}
 
 	p := place{storedEntity: t}
-	described.NeedsGroup = &diagnosis.Setting{Found: "no subscription", Fact: "SB-F-123",
-		Repair: p.az("topic", "subscription", "create", "--topic-name", p.resourceName(), "--name", broker.DeadLetterGroup, "--enable-dead-lettering-on-message-expiration", "true"),
+	create := func(group string) string {
+		return p.az("topic", "subscription", "create", "--topic-name", p.resourceName(), "--name", group, "--enable-dead-lettering-on-message-expiration", "true")
+	}
+	described.KeepLetters = create(broker.DeadLetterGroup)
+	described.NeedsGroup = &diagnosis.Setting{Found: "no subscription", Fact: "SB-F-123", Repair: create(diagnosis.UnroutedGroup),
 		Advice: "The command only keeps the messages in a subscription. Create the groups that need them, or delete the topic."}
 }
 

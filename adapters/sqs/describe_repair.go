@@ -68,12 +68,22 @@ func (c awsCLI) setSubscription(subscription, name, value string) string {
 	return c.command("sns", "set-subscription-attributes", "--subscription-arn", subscription, "--attribute-name", name, "--attribute-value", value)
 }
 
-func (c awsCLI) subscribe(t *Queue, queueARN string) string {
-	return c.command("sns", "subscribe", "--topic-arn", t.ARN, "--protocol", "sqs", "--notification-endpoint", queueARN, "--attributes", "RawMessageDelivery=true")
+// subscribe subscribes a queue. deadARN is the subscription's dead-letter queue, or "".
+func (c awsCLI) subscribe(t *Queue, queueARN, deadARN string) string {
+	attributes := map[string]string{"RawMessageDelivery": "true"}
+	if deadARN != "" {
+		attributes["RedrivePolicy"] = subscriptionRedrive(deadARN)
+	}
+	return c.command("sns", "subscribe", "--topic-arn", t.ARN, "--protocol", "sqs", "--notification-endpoint", queueARN, "--attributes", attributeList(attributes))
 }
 
-func (c awsCLI) subscribeNewQueue(t *Queue, queueARN string) string {
-	return chain(c.createQueue(queueARN, t.ARN), c.subscribe(t, queueARN))
+// subscribeNewQueue is like subscribe, but first creates the queues.
+func (c awsCLI) subscribeNewQueue(t *Queue, queueARN, deadARN string) string {
+	create := c.createQueue(queueARN, t.ARN)
+	if deadARN != "" {
+		create = chain(create, c.createQueue(deadARN, t.ARN))
+	}
+	return chain(create, c.subscribe(t, queueARN, deadARN))
 }
 
 // chain joins the commands that aren't empty.

@@ -16,6 +16,9 @@ import (
 	"github.com/onceline/onceline/internal/messaging/diagnosis"
 )
 
+// undelivered ends the name of the dead-letter queue that a repair gives to a topic's subscriptions.
+const undelivered = "undelivered"
+
 // fanOut collects the description of one SNS topic.
 type fanOut struct {
 	d         *describer
@@ -53,7 +56,9 @@ func (d *describer) describeSNSTopic(ctx context.Context, r ref, group string) (
 		f.addUnsubscribed(ctx, group, subscribed)
 	}
 
-	f.described.NeedsGroup = &diagnosis.Setting{Found: "no subscription", Fact: "SQS-F-600", Repair: d.cli().subscribeNewQueue(t, f.queueARN(broker.DeadLetterGroup)),
+	f.described.KeepLetters = d.cli().subscribeNewQueue(t, f.queueARN(broker.DeadLetterGroup), "")
+	f.described.NeedsGroup = &diagnosis.Setting{Found: "no subscription", Fact: "SQS-F-600",
+		Repair: d.cli().subscribeNewQueue(t, f.queueARN(diagnosis.UnroutedGroup), f.queueARN(undelivered)),
 		Advice: "The command only keeps the messages in a queue. Subscribe the groups that need them, or delete the topic."}
 	if len(subscriptions) == 0 && f.described.Name == "" {
 		d.topicTags.Wait(ctx)
@@ -141,7 +146,7 @@ func (f *fanOut) addUnsubscribed(ctx context.Context, group string, subscribed m
 		g := f.describeQueue(q)
 		if g.Name != broker.DeadLetterGroup { // dead letters go straight to their queue
 			g.Findings = append(g.Findings, diagnosis.NoRoute.Loss(diagnosis.Setting{Found: "the queue has no subscription", Fact: "SQS-F-600",
-				Repair: f.d.cli().subscribe(f.topic, q.ARN)}))
+				Repair: f.d.cli().subscribe(f.topic, q.ARN, "")}))
 		}
 		f.described.Groups = append(f.described.Groups, g)
 	}
@@ -281,7 +286,7 @@ func (f *fanOut) redriveRepair(ctx context.Context, subscription string, q *Queu
 	redrive := func(deadARN string) string {
 		return cli.setSubscription(subscription, "RedrivePolicy", subscriptionRedrive(deadARN))
 	}
-	deadARN := f.queueARN("undelivered")
+	deadARN := f.queueARN(undelivered)
 	if q != nil && !q.FIFO { // a FIFO topic may have standard queues
 		deadARN = label(deadARN)
 	}

@@ -166,3 +166,22 @@ func TestDoctorsPageListsEveryFinding(t *testing.T) {
 		t.Errorf("the page lists %v, want %v", listed, diagnosis.Rules())
 	}
 }
+
+// The group dead-letters would make the next run treat an ordinary topic as a dead-letter topic.
+func TestRepairCreatesTheDeadLetterGroupOnlyForDeadLetters(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"sqs", "pubsub", "servicebus"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := onEmulator(t, name)
+			s.ensureEntities(broker.Entity{Topic: "orders", FanOut: true}, broker.Entity{Topic: "old.dead", FanOut: true})
+
+			if out := s.run(1, "", "doctor --url URL --topic orders", "no-group", "unrouted"); strings.Contains(out, broker.DeadLetterGroup) {
+				t.Errorf("the repair of an ordinary topic creates the group of dead letters: %s", out)
+			}
+			if out := s.run(1, "", "doctor --url URL --topic old.dead", "(dead letters"); strings.Contains(out, "unrouted") {
+				t.Errorf("the repair of a dead-letter topic creates an ordinary group: %s", out)
+			}
+		})
+	}
+}

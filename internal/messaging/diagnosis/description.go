@@ -41,6 +41,9 @@ type Topic struct {
 	// NeedsGroup is set if the topic discards a message while it has no group. Leave it nil if the
 	// groups can't be listed.
 	NeedsGroup *Setting
+	// KeepLetters is the command that creates the group broker.DeadLetterGroup. For dead letters, it
+	// replaces the repair of NeedsGroup. It is empty if that repair suits them too.
+	KeepLetters string
 	// MayHideGroups explains why a topic without groups can have one that loses messages.
 	MayHideGroups error
 	// HoldsDeadLetters is needed only if neither the topic's name nor a group shows that.
@@ -52,6 +55,10 @@ type Topic struct {
 	// ServerFindings are common to all topics. Equal ones are reported once.
 	ServerFindings []Finding
 }
+
+// UnroutedGroup is the group that a repair creates on a topic without groups. It must differ from
+// broker.DeadLetterGroup, which marks a dead-letter topic.
+const UnroutedGroup = "unrouted"
 
 // Group describes an existing subscription.
 type Group struct {

@@ -24,11 +24,12 @@ func judgeServer(t Topic) []Finding {
 func judgeTopic(t Topic) []Finding {
 	findings := judgeStore(t.Store, t.HoldsDeadLetters)
 	if t.NeedsGroup != nil && len(t.Groups) == 0 {
-		rule := NoGroup
+		rule, setting := NoGroup, *t.NeedsGroup
 		if t.HoldsDeadLetters {
 			rule = LettersUnkept
+			setting.Repair = cmp.Or(t.KeepLetters, setting.Repair)
 		}
-		findings = append(findings, rule.Loss(*t.NeedsGroup))
+		findings = append(findings, rule.Loss(setting))
 	}
 	if t.MayHideGroups != nil && len(t.Groups) == 0 && !t.HoldsDeadLetters {
 		findings = append(findings, Unread(NoGroup, t.MayHideGroups, "Call Ensure for each of its groups, and check again. If it needs no group, accept this finding."))
