@@ -124,6 +124,8 @@ func (d *describer) Describe(ctx context.Context, e broker.Entity) (diagnosis.To
 			"Allow DESCRIBE on the cluster and on all groups, or name a group with --topic and --group."))
 	case e.Group == "" && d.c.opts.Mode == Share:
 		described.MayHideGroups = errors.New("the topic has no group, and Kafka lists a share group only once it has started")
+	case e.Group == "" && d.c.opts.Latest:
+		described.MayHideGroups = errors.New("the topic has no group, and with start=latest a new group skips the messages before its start")
 	}
 	return described, nil
 }
@@ -197,8 +199,8 @@ func (d *describer) describeTopic(ctx context.Context, l *listing, t client.Topi
 	if s.HasSizeLimit {
 		add(diagnosis.SizeLimit, setting(client.RetentionBytesConfig, "KAF-F-830", client.RetentionBytesConfig+"=-1"))
 	}
-	if s.IsCompacted { // without the second setting, the repair would delete old records
-		compaction := setting(client.PolicyConfig, "KAF-F-831", client.PolicyConfig+"=delete", client.RetentionConfig+"=-1")
+	if s.IsCompacted { // the policy delete applies both limits, so the repair removes them
+		compaction := setting(client.PolicyConfig, "KAF-F-831", client.PolicyConfig+"=delete", client.RetentionConfig+"=-1", client.RetentionBytesConfig+"=-1")
 		compaction.Advice = "If the topic stores the latest value of each key, accept the finding. After the repair, it grows without limit."
 		add(diagnosis.Compaction, compaction)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/onceline/onceline/adapters/kafka/internal/client"
+	"github.com/onceline/onceline/adapters/kafka/internal/inspect"
 	"github.com/onceline/onceline/adapters/kafka/internal/share"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/internal/messaging/diagnosis"
@@ -34,6 +35,8 @@ func (d *describer) describeGroup(ctx context.Context, l *listing, t client.Topi
 
 	if isShare {
 		d.addShareSettings(ctx, &g, t, group)
+	} else if d.c.subscriptionSettings(broker.Entity{Group: g.Name}).Latest {
+		g.Findings = append(g.Findings, d.judgeLatestStart(ctx, t, group)...)
 	}
 
 	_, isLinked := l.topics[g.DeadLetters.Topic]
@@ -45,6 +48,18 @@ func (d *describer) describeGroup(ctx context.Context, l *listing, t client.Topi
 		}
 	}
 	return g
+}
+
+// judgeLatestStart returns a finding if a consumer group has yet to start at the end of t.
+func (d *describer) judgeLatestStart(ctx context.Context, t client.Topic, group string) []diagnosis.Finding {
+	switch hasOffsets, err := inspect.HasOffsets(ctx, d.c.Cluster, t.Name, group, false); {
+	case err != nil:
+		return []diagnosis.Finding{diagnosis.Unread(diagnosis.StartPosition, err, "")}
+	case hasOffsets:
+		return nil
+	}
+	return []diagnosis.Finding{diagnosis.StartPosition.Loss(diagnosis.Setting{Found: "start=latest in the URL, and the group has no offsets",
+		Advice: "Remove start=latest from the receivers' URL, or start a receiver before the first publish."})}
 }
 
 func (d *describer) describeDeadLetters(t client.Topic, letters, found string) diagnosis.DeadLetters {

@@ -97,7 +97,11 @@ func TestDoctorFindsTheSettingsOfTopics(t *testing.T) {
 
 	all := at.WantFindings(t, conn, broker.Entity{}, "one: replicas", "alone: confirmations", "unclean: unclean-election", "day: retention",
 		"zero: retention", "sized: size-limit", "compact: compaction", "orders.billing.dead: retention")
-	for key, repair := range map[string]string{"day: retention": "retention.ms=604800000", "orders.billing.dead: retention": "retention.ms=-1"} {
+	for key, repair := range map[string]string{
+		"day: retention":                 "retention.ms=604800000",
+		"orders.billing.dead: retention": "retention.ms=-1",
+		"compact: compaction":            "cleanup.policy=delete,retention.ms=-1,retention.bytes=-1", // the new policy applies both limits
+	} {
 		if !strings.HasSuffix(all[key].Repair, repair) {
 			t.Errorf("the repair of %s is %q", key, all[key].Repair)
 		}
@@ -121,6 +125,22 @@ func TestDoctorJudgesAShareGroupInAnyMode(t *testing.T) {
 		t.Errorf("the repair is %s", repair)
 	}
 	at.WantFindings(t, dialURL(t, k.URL()+"?dead-letter=missing"), e, append(want[:3:3], "orders/it's: dead-letters", "orders/it's: lease")...)
+}
+
+func TestDoctorFindsAConsumerGroupThatWillStartAtTheEnd(t *testing.T) {
+	t.Parallel()
+	k, conn := emulated(t, "group")
+	latest := dialURL(t, k.URL()+"?start=latest")
+	e := broker.Entity{Topic: "orders", Group: "billing"}
+	at.Ensure(t, conn, broker.Entity{Topic: e.Topic})
+	at.WantFindings(t, latest, broker.Entity{Topic: e.Topic}, "single-server", "orders: no-group?")
+
+	at.Ensure(t, conn, e)
+	at.WantFindings(t, conn, broker.Entity{}, "single-server")
+	at.WantFindings(t, latest, broker.Entity{}, "single-server", "orders/billing: start-position")
+
+	at.Subscribe(t, latest, e) // commits the start
+	at.WantFindings(t, latest, broker.Entity{}, "single-server")
 }
 
 func TestDoctorReportsAShareGroupThatItCannotRead(t *testing.T) {
