@@ -35,11 +35,6 @@ const (
 	defaultWait     = 5 * time.Second
 	maxWait         = 20 * time.Second // SQS-F-42
 	defaultRequests = 128
-
-	// defaultFollowUps is the most extra polls that a direct call of Receive sends after a
-	// poll that returned ten messages. It is low, because SQS also bills polls that return
-	// nothing.
-	defaultFollowUps = 8
 )
 
 func collect(opts []Option) (options, error) {
@@ -145,8 +140,7 @@ func PollWait(d time.Duration) Option {
 }
 
 // MaxRequests is how many requests of up to 10 messages one Publish, Receive or Settle may
-// have in flight, and how many polls broker.Consume runs. Default: 128, and 8 for a direct
-// Receive.
+// have in flight, and how many polls broker.Consume runs. Default: 128.
 func MaxRequests(n int) Option {
 	return func(o *options) error {
 		if n < 1 {

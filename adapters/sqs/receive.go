@@ -44,7 +44,8 @@ type receiver struct {
 	downloads  *semaphore.Weighted // see maxDownloads
 	meter      slowlink.Meter      // counts the responses to polls
 	linkLimit  slowlink.Limit
-	foundEmpty atomic.Bool // the last poll returned no message, and no slow response can be hiding any
+	extraLimit *slowlink.Limit // see pollForMore; only the holder of the token in receiving may use it
+	foundEmpty atomic.Bool     // the last poll returned no message, and no slow response can be hiding any
 	pacers     pacers
 	attempts   *attempts
 	topic      string                    // empty if unknown
@@ -98,7 +99,7 @@ func (c *conn) OpenReceiver(ctx context.Context, subscription string, o broker.R
 		e.Topic = cmp.Or(e.Topic, subscription)
 	}
 	r := &receiver{c: c, q: q, topic: e.Topic, dead: dead, life: newLife(), attempts: newAttempts(), pacers: newPacers(), receiving: make(chan struct{}, 1),
-		closing: make(chan struct{}), takenOver: make(chan struct{}, 1), downloads: semaphore.NewWeighted(maxDownloads)}
+		closing: make(chan struct{}), takenOver: make(chan struct{}, 1), downloads: semaphore.NewWeighted(maxDownloads), extraLimit: newExtraLimit()}
 	return r, nil
 }
 
@@ -331,50 +332,6 @@ func (r *receiver) pause(ctx context.Context, d time.Duration) error {
 		return context.Cause(ctx)
 	case <-r.closing:
 		return broker.Errorf(broker.ErrClosed, nil, "receive from %s", r.q.Name)
-	}
-}
-
-// pollForMore sends concurrent polls without a wait time, for the messages beyond the first ten.
-func (r *receiver) pollForMore(ctx context.Context, most int, out *driver.Batch) {
-	if r.q.wait > 0 {
-		return // the SDK can't request a poll without a wait time from such a queue
-	}
-	n := min((most-out.Len()+batchSize-1)/batchSize, cmp.Or(r.c.opts.requests, defaultFollowUps))
-	polls := make([]*poll, 0, n)
-	for left := most - out.Len(); len(polls) < n && r.pacers.polls.Delay() < shortPause && r.awaitPollTurn(ctx); {
-		size := r.linkLimit.ReserveExtra(min(left, batchSize))
-		if size == 0 {
-			break
-		}
-		attempt := ""
-		if r.q.FIFO {
-			attempt = r.attempts.next()
-		}
-		p := r.newPoll(size, 0, attempt)
-		polls = append(polls, p)
-		r.polls.Go(func() { r.run(p) })
-		left -= p.most
-	}
-	for _, p := range polls {
-		select {
-		case <-p.done:
-		case <-ctx.Done():
-			if r.leave(p) {
-				continue
-			}
-		case <-r.closing:
-			if r.leave(p) {
-				continue
-			}
-		}
-		<-p.done
-		if p.err != nil {
-			if err := r.handlePollError(p); err != nil {
-				r.deferError(err)
-			}
-			continue
-		}
-		r.collect(p, most, out)
 	}
 }
 
