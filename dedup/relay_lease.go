@@ -24,9 +24,6 @@ const (
 	maxLeasedBytes = 64 << 10
 	// maxLeases is the maximum number of a topic's transactions whose leased rows are in flight.
 	maxLeases = 8
-	// overloadPause follows a commit that has found maxLeases in flight. Leases cost more than turns, so
-	// on a slow machine they would otherwise keep the rate below that at which turns take over.
-	overloadPause = time.Second
 	// leasePause follows a lease that the database has refused, which has cost its commit round trips.
 	leasePause = time.Minute
 )
@@ -102,16 +99,12 @@ func (x *relayRun) beginLease(store commitLeaser, added relayhub.Added) (t *turn
 
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	now := time.Now()
-	if x.leases >= maxLeases && !now.Before(x.leasesPausedUntil) {
-		x.leasesPausedUntil = now.Add(overloadPause)
-	}
-	if now.Before(x.leasesPausedUntil) {
+	if x.leases >= maxLeases || time.Now().Before(x.leasesPausedUntil) {
 		leaveGate()
 		return nil, nil
 	}
 	x.leases++
-	return &turn{r: r, run: x, ctx: x.ctx, hard: x.hard, woken: x.woken, began: now}, func() {
+	return &turn{r: r, run: x, ctx: x.ctx, hard: x.hard, woken: x.woken, began: time.Now()}, func() {
 		leaveGate()
 		x.mu.Lock()
 		defer x.mu.Unlock()

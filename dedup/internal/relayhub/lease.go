@@ -34,8 +34,9 @@ func (h *Hub) LeaseAtCommit(tx any, topic string, added Added) (end func(committ
 }
 
 const (
-	// maxLeaseRate is the number of rows per second from which turns cost less, because each sends several.
-	maxLeaseRate = 300
+	// maxLeaseRate is the number of rows per second from which turns take over. A turn sends several rows,
+	// so it costs less. The rate must be low, or the cost of the leases could keep a slow database below it.
+	maxLeaseRate = 100
 	// The load is a count of rows that falls at maxLeaseRate. It is light below lightLoad. maxLoad lets
 	// it outlast the pause between two checks of a busy outbox.
 	lightLoad = 60

@@ -53,7 +53,9 @@ func wantLeased(t *testing.T, when string, got, least, most int) {
 func TestCommitsLeaseOnlyUnderALightLoad(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		o := leasedOutbox{seq: 5000, idsPerRow: 3}
-		wantLeased(t, "at first", o.add(2000, 250), 1999, 1999)
+		wantLeased(t, "at first", o.add(2000, 90), 1999, 1999)
+		wantLeased(t, "at a rate that saturates a slow database", o.add(2000, 170), 1, 200)
+		time.Sleep(2 * time.Second)
 		wantLeased(t, "under a heavy load", o.add(5000, 1000), 1, 100)
 		time.Sleep(time.Second)
 		wantLeased(t, "afterwards", o.add(100, 20), 99, 100)

@@ -324,30 +324,6 @@ func TestSlowBrokerGetsOneCopyOfALeasedEvent(t *testing.T) {
 	})
 }
 
-func TestOverloadLeavesEventsToTurnsForASecond(t *testing.T) {
-	newSystem(t, "postgres").withLeaseRig(func(l *leaseRig) {
-		r := l.start()
-		keys := numbered("k", 8)
-		for _, key := range keys {
-			for _, id := range []string{key + "-fast", key + "-slow"} { // the first shows that the broker works
-				l.publish(r, id)
-				l.wantSent(time.Millisecond, id+" leased")
-			}
-		}
-		l.publish(r, "ninth-1")
-		l.wantSent(time.Millisecond, "ninth-1")
-		for range keys {
-			l.release <- struct{}{}
-		}
-		l.wantSent(500 * time.Millisecond)
-
-		l.publish(r, "soon-1")
-		l.wantSent(500*time.Millisecond, "soon-1")
-		l.publish(r, "later-1")
-		l.wantSent(time.Millisecond, "later-1 leased")
-	})
-}
-
 func TestPauseAndStopWaitForALeasedEvent(t *testing.T) {
 	newSystem(t, "postgres").withLeaseRig(func(l *leaseRig) {
 		r := l.start()
