@@ -33,7 +33,7 @@ const (
 	// a stale error of an old link.
 	repeatWithin = 30 * time.Second
 
-	// restGap is how long a pull waits for more messages after its first.
+	// restGap is how long a small pull waits for more messages after its first.
 	restGap = 20 * time.Millisecond
 )
 
@@ -283,13 +283,15 @@ func (r *receiver) queueLink(ctx context.Context) (*receiveLink, error) {
 
 // receiveQueue performs one pull on an entity without sessions. It may return no messages and
 // no error.
-func (r *receiver) receiveQueue(ctx context.Context, max int, out *driver.Batch) error {
+func (r *receiver) receiveQueue(ctx context.Context, most int, out *driver.Batch) error {
 	b, err := r.queueLink(ctx)
 	if err != nil {
 		return err
 	}
 	if b.pull == nil {
-		r.startPull(b, min(max, b.ask), restGap)
+		// A large pull waits longer, because the SDK releases the messages that arrive after it (SB-F-53).
+		n := min(most, b.ask)
+		r.startPull(b, n, max(restGap, time.Duration(n)*gapPerMessage))
 	}
 	p := b.pull
 	_ = p.wait(ctx)
@@ -302,7 +304,7 @@ func (r *receiver) receiveQueue(ctx context.Context, max int, out *driver.Batch)
 	}
 	b.pull = nil
 	if p.finished() && len(p.ms) > 0 {
-		n := min(max, len(p.ms))
+		n := min(most, len(p.ms))
 		r.deliver(b, p.ms[:n], p.leases, out)
 		if n < len(p.ms) { // an earlier call asked for more
 			p.ms, p.leases, b.pull = p.ms[n:], p.leases[n:], p

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/internal/sleep"
+	"github.com/onceline/onceline/internal/testing/bubbletest"
 )
 
 // slowLink is the network between a connection and an ordered queue.
@@ -56,6 +58,22 @@ func (c slowDownload) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b[:min(len(b), 1000)])
 	sleep.For(c.life, time.Duration(n)*c.perByte)
 	return n, err
+}
+
+func TestDirectReceiveGrowsBeyondWhatArrivesInTheRestGap(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		n, _, e, p, _ := ends(t)
+		at.Publish(t, p, at.Backlog(2040, 0)...)
+		r := at.Subscribe(t, slowLink{perByte: 200 * time.Nanosecond}.dial(t, n), e)
+
+		var got []int
+		for range 8 {
+			got = append(got, len(at.TryReceive(t, r, 4000, time.Second)))
+		}
+		if want := []int{8, 16, 32, 64, 128, 256, 512, 1024}; !slices.Equal(got, want) {
+			t.Errorf("received batches of %v, want %v", got, want)
+		}
+	})
 }
 
 // awaitFirstMessage has the ways to wait for a message. Each reports whether one arrived.
