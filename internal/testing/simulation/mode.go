@@ -56,6 +56,9 @@ type Mode struct {
 	// Standby is set if the broker delivers to only one consumer of a group at a time, and
 	// explains why. It can't be derived from Boundary, because no conformance claim covers it.
 	Standby string
+	// AssignsPartitions is true if consumers share a partition only if they outnumber the
+	// partitions, as in a Kafka share group.
+	AssignsPartitions bool
 	// CopiesBodies is true if the adapter documents that it keeps two copies of
 	// each unsettled message's body in memory.
 	CopiesBodies bool

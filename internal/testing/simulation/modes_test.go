@@ -62,7 +62,7 @@ func modes() []sim.Mode {
 		mode("nats-partitions", nats.Boundary(), startNATS, grouped, ordered, partitioned, withWindow(window)),
 		mode("kafka-group", kafka.GroupBoundary(), startKafka(kafka.Options{Session: sim.Lease, Partitions: 3}), grouped, optionalOrder, cutLost, noLease, lateCommits, staleReaders),
 		mode("kafka-group-848", kafka.GroupBoundary(), startKafka(kafka.Options{NextGen: true, Partitions: 3}), grouped, optionalOrder, cutLost, noLease, lateCommits, staleReaders),
-		mode("kafka-share", share, startKafka(kafka.Options{Mode: kafka.Share, Partitions: 3}), grouped, cutLost, lowLimit),
+		mode("kafka-share", share, startKafka(kafka.Options{Mode: kafka.Share, Partitions: 3}), grouped, cutLost, lowLimit, assignsPartitions),
 	}
 }
 
@@ -92,6 +92,8 @@ type passwordKey struct{}
 const user = "guest"
 
 func lateCommits(m *sim.Mode) { m.LateCommits = true }
+
+func assignsPartitions(m *sim.Mode) { m.AssignsPartitions = true }
 
 func staleReaders(m *sim.Mode) { m.StaleReaders = true }
 

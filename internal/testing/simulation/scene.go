@@ -29,6 +29,7 @@ type Workload struct {
 	LongLease bool
 
 	login  bool               // the broker asks for a password
+	shared bool               // each consumer must be able to get each message; see Mode.AssignsPartitions
 	exempt func(*Mode) string // may be nil
 	run    func(*scene)
 }
@@ -49,6 +50,9 @@ func (l Workload) New(mode Mode, large bool, trace io.Writer) *Simulation {
 	}
 	if l.LongLease && !mode.has(broker.LeaseExtension) {
 		mode.Entity.Lease = 0
+	}
+	if l.shared && mode.AssignsPartitions {
+		mode.Entity.Partitions = 1
 	}
 	w := newWorld(mode, &Plan{}, trace)
 	w.result.Setup = fmt.Sprintf("entity %+v", mode.Entity)

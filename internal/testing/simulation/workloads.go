@@ -34,7 +34,7 @@ func Workloads() []Workload {
 		{Name: "hung", MaxDeliveries: 10, LongLease: true, run: hungHandlers},
 		{Name: "handler-timeout", MaxDeliveries: 10, LongLease: true, run: handlerTimeout},
 
-		{Name: "turns-slow", MaxDeliveries: 10, exempt: cannotHandOver, run: turnsSlow},
+		{Name: "turns-slow", MaxDeliveries: 10, shared: true, exempt: cannotHandOver, run: turnsSlow},
 		{Name: "new-replica", MaxDeliveries: 10, exempt: oneConsumerWorks, run: newReplica},
 		{Name: "moved-partition", MaxDeliveries: 10, exempt: hasNoPartitions, run: movedPartition},
 
