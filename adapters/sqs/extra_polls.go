@@ -2,8 +2,14 @@ package sqs
 
 import (
 	"context"
+	"slices"
+	"sync/atomic"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
+
+	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/broker/driver"
 	"github.com/onceline/onceline/internal/messaging/slowlink"
 )
@@ -11,6 +17,22 @@ import (
 // firstExtraPolls is how many extra polls a direct Receive sends until it has found a backlog. It is
 // low, because SQS also bills polls that return nothing.
 const firstExtraPolls = 8
+
+// maxExtraBytes bounds the bodies that the extra polls of one Receive keep. They request only half
+// as much, so that it takes much larger bodies than in the first poll to reach it.
+const maxExtraBytes = 64 << 20
+
+// countThatFits returns how many messages the extra polls may request after a poll that returned ms.
+func countThatFits(ms []types.Message) int {
+	return maxExtraBytes / 2 * len(ms) / max(bodyBytes(ms), 1)
+}
+
+func bodyBytes(ms []types.Message) (n int) {
+	for i := range ms {
+		n += len(aws.ToString(ms[i].Body))
+	}
+	return n
+}
 
 // newExtraLimit returns the limit on the messages that the extra polls of one Receive request.
 func newExtraLimit() *slowlink.Limit { return slowlink.StartAt(firstExtraPolls * batchSize) }
@@ -23,10 +45,21 @@ func (r *receiver) pollForMore(ctx context.Context, most int, out *driver.Batch)
 	}
 	began, before := time.Now(), out.Len()
 	hasBacklog := true
+	var excess []types.Message
 	for _, p := range r.startExtraPolls(ctx, r.extraLimit.Cap(most-before)) {
-		if !r.collectExtraPoll(ctx, p, most, out) {
+		if !r.awaitExtraPoll(ctx, p) {
 			hasBacklog = false
+			continue
 		}
+		if p.isExcess {
+			excess = append(excess, p.out...)
+			continue
+		}
+		r.collect(p, most, out)
+	}
+	if len(excess) > 0 { // only now, so that no open poll receives them again
+		r.releaseLater(excess)
+		r.ReportWarning(broker.Errorf(broker.ErrBusy, nil, "receive from %s: released %d messages, because the batch exceeded %d MiB", r.q.Name, len(excess), maxExtraBytes>>20))
 	}
 
 	if hasBacklog {
@@ -40,6 +73,7 @@ func (r *receiver) pollForMore(ctx context.Context, most int, out *driver.Batch)
 func (r *receiver) startExtraPolls(ctx context.Context, n int) []*poll {
 	limit := min((n+batchSize-1)/batchSize, r.c.opts.parallel())
 	polls := make([]*poll, 0, limit)
+	kept := new(atomic.Int64)
 	for len(polls) < limit && r.pacers.polls.Delay() < shortPause && r.awaitPollTurn(ctx) {
 		size := r.linkLimit.ReserveExtra(min(n, batchSize))
 		if size == 0 {
@@ -50,6 +84,7 @@ func (r *receiver) startExtraPolls(ctx context.Context, n int) []*poll {
 			attempt = r.attempts.next()
 		}
 		p := r.newPoll(size, 0, attempt)
+		p.kept = kept
 		polls = append(polls, p)
 		r.polls.Go(func() { r.run(p) })
 		n -= size
@@ -57,8 +92,23 @@ func (r *receiver) startExtraPolls(ctx context.Context, n int) []*poll {
 	return polls
 }
 
-// collectExtraPoll waits for p, and adds its messages to out. It reports whether p returned any.
-func (r *receiver) collectExtraPoll(ctx context.Context, p *poll, most int, out *driver.Batch) bool {
+// dropExcess adds the bodies of a response to kept. If that exceeds maxExtraBytes, it reduces the
+// messages to their receipt handles, and returns true. Releasing a message costs a delivery, so a
+// response is kept anyway if it has a redelivered message, or if the queue allows only one delivery.
+func (r *receiver) dropExcess(ms []types.Message, kept *atomic.Int64) bool {
+	fits := kept.Add(int64(bodyBytes(ms))) <= maxExtraBytes
+	isRedelivered := slices.ContainsFunc(ms, func(m types.Message) bool { return attemptOf(&m) > 1 })
+	if fits || isRedelivered || r.q.MaxDeliveries == 1 {
+		return false
+	}
+	for i := range ms {
+		ms[i] = types.Message{ReceiptHandle: ms[i].ReceiptHandle}
+	}
+	return true
+}
+
+// awaitExtraPoll waits for p, and reports whether it returned messages.
+func (r *receiver) awaitExtraPoll(ctx context.Context, p *poll) bool {
 	select {
 	case <-p.done:
 	case <-ctx.Done():
@@ -78,6 +128,5 @@ func (r *receiver) collectExtraPoll(ctx context.Context, p *poll, most int, out 
 		}
 		return false
 	}
-	r.collect(p, most, out)
 	return len(p.out) > 0
 }

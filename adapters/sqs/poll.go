@@ -56,6 +56,7 @@ type poll struct {
 	asked    time.Time // by the connection's clock
 	began    time.Time
 	done     chan struct{} // closed when the response has arrived
+	kept     *atomic.Int64 // shared by the extra polls of one Receive; see dropExcess
 
 	// Guarded by the receiver's mutex.
 	wanted   bool      // a Receive waits
@@ -65,8 +66,10 @@ type poll struct {
 	// leftByStream is set if a cancelled Pull has left the poll, and no call has taken it over.
 	leftByStream bool
 
-	out []types.Message // set before done is closed
-	err error
+	// Set before done is closed.
+	out      []types.Message
+	isExcess bool // out has only receipt handles
+	err      error
 }
 
 // newPoll returns a poll that the caller waits for. The caller has reserved most in r.linkLimit.
@@ -83,6 +86,7 @@ func (r *receiver) run(p *poll) {
 		r.ReportContact()
 	}
 	r.adjustLinkLimit(p, len(out), err)
+	p.isExcess = p.kept != nil && r.dropExcess(out, p.kept)
 
 	r.mu.Lock()
 	p.answered = true

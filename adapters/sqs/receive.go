@@ -154,7 +154,7 @@ func (r *receiver) receive(ctx context.Context, most, room int, out *driver.Batc
 			r.collect(p, room, out)
 			if out.Len() > 0 {
 				if len(p.out) == batchSize && out.Len() < most {
-					r.pollForMore(ctx, most, out)
+					r.pollForMore(ctx, min(most, batchSize+countThatFits(p.out)), out)
 				}
 				return nil
 			}
