@@ -25,6 +25,7 @@ type distantBroker struct {
 	rate     int // in bytes per second
 	requests int
 	largest  int // the most bytes in a request or response
+	timeouts int // of Receive, during a download
 }
 
 const distantLease = 30 * time.Second
@@ -87,6 +88,7 @@ func (r *distantReceiver) Receive(ctx context.Context, most int) ([]broker.Deliv
 	arrived := sleep.For(ctx, time.Until(r.arrival))
 	r.downloaded += int64(time.Since(began).Seconds() * float64(r.link.rate))
 	if !arrived {
+		r.link.timeouts++
 		return nil, ctx.Err()
 	}
 	ds := r.inTransit
@@ -164,6 +166,20 @@ func TestPubAndSubAdaptTheirBatchesToTheLink(t *testing.T) {
 					t.Errorf("sub printed %d bytes that differ from the %d of the input", printed.Len(), len(lines))
 				}
 			})
+		})
+	}
+}
+
+// On SQS and Service Bus, a Receive that times out returns its late messages to the broker.
+func TestBatchesOfSubArriveWithinItsWait(t *testing.T) {
+	for rate := 30_000; rate < 200_000; rate += 10_000 {
+		bubbletest.Run(t, func(t *testing.T) {
+			d := newDistantBroker(t, rate)
+			d.pub(numberedLines(1000, 3000))
+			d.sub(0, io.Discard)
+			if d.timeouts > 0 {
+				t.Errorf("at %d bytes per second, %d downloads took longer than --wait", rate, d.timeouts)
+			}
 		})
 	}
 }

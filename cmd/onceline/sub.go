@@ -182,7 +182,7 @@ func (f *subFlags) receive(ctx context.Context, c broker.Conn, r broker.Receiver
 	}
 	defer broker.WatchErrors(r, warn)()
 	isAdmitted := f.namesDeadLetters()
-	sizer := messages.NewSizer()
+	sizer := messages.NewSizer(f.receiveTimeout())
 	for n := 0; f.count == 0 || n < f.count; {
 		most := sizer.Next(f.batch)
 		if f.count > 0 {
@@ -273,12 +273,20 @@ func (f *subFlags) receiveBatch(ctx context.Context, link *subLink, most int, wa
 	}
 }
 
+// receiveTimeout returns the timeout of one Receive, or zero if it has none.
+func (f *subFlags) receiveTimeout() time.Duration {
+	if f.follow {
+		return 0
+	}
+	return f.wait
+}
+
 // receiveOrTimeOut returns no deliveries if none arrived within --wait.
 func (f *subFlags) receiveOrTimeOut(ctx context.Context, r broker.Receiver, most int, warn func(error)) ([]broker.Delivery, error) {
 	bound := ctx
-	if !f.follow {
+	if timeout := f.receiveTimeout(); timeout > 0 {
 		var cancel context.CancelFunc
-		bound, cancel = context.WithTimeout(ctx, f.wait)
+		bound, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
 	ds, err := r.Receive(bound, most)

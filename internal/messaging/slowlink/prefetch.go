@@ -54,9 +54,9 @@ func (p *Prefetch) Record(messages, bytes, open int, took, timeout time.Duration
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.size = max(bytes/messages, p.size-p.size*min(messages, 4)/8)
-	p.slow = isSlow(took, timeout)
+	p.slow = IsSlow(took, timeout)
 
-	if !isSlow(quickGrowth*took, timeout) {
+	if !IsSlow(quickGrowth*took, timeout) {
 		bytes *= quickGrowth - 1
 	}
 	p.bytes.mu.Lock()

@@ -132,7 +132,7 @@ func (l *Limit) Release(reserved, transferred int, took, timeout time.Duration) 
 
 func (l *Limit) adjustLocked(inUse, transferred int, took, timeout time.Duration) {
 	switch {
-	case isSlow(took, timeout):
+	case IsSlow(took, timeout):
 		floor := min(max(l.initial, 1), l.allowed)
 		l.allowed = max(l.allowed-(transferred+1)/2, floor)
 	case 2*inUse >= l.allowed:
@@ -140,4 +140,5 @@ func (l *Limit) adjustLocked(inUse, transferred int, took, timeout time.Duration
 	}
 }
 
-func isSlow(took, timeout time.Duration) bool { return took >= timeout/3 }
+// IsSlow reports whether a request took so much of its timeout that the next should be smaller.
+func IsSlow(took, timeout time.Duration) bool { return took >= timeout/3 }

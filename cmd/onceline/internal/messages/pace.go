@@ -37,11 +37,16 @@ func weightOf(m *broker.Message) int { return max(sizeOf(m), minWeight) }
 // Sizer chooses how many messages to receive next, by the rule of package slowlink.
 type Sizer struct {
 	bytes *slowlink.Limit
-	mean  int // the weight of a message in the last batch, or zero
+	mean  int           // the weight of a message in the last batch, or zero
+	wait  time.Duration // see NewSizer
 }
 
-// NewSizer returns a Sizer that starts with one message, because their size is unknown.
-func NewSizer() *Sizer { return &Sizer{bytes: slowlink.StartAt(slowlink.FirstUpload)} }
+// NewSizer returns a Sizer that starts with one message, because their size is unknown. wait is the
+// timeout of a Receive, or zero. A batch should arrive within it, because the late messages of a
+// Receive can cost a delivery each.
+func NewSizer(wait time.Duration) *Sizer {
+	return &Sizer{bytes: slowlink.StartAt(slowlink.FirstUpload), wait: wait}
+}
 
 // Next returns the size of the next batch, from 1 to most.
 func (s *Sizer) Next(most int) int {
@@ -66,6 +71,10 @@ func (s *Sizer) Record(ds []broker.Delivery, requested, received, settled time.T
 	}
 	if settled.Sub(received) >= timeout { // the wait for the first message doesn't count here
 		s.bytes.Shrink()
+		return
+	}
+	if download := received.Sub(requested); s.wait > 0 && slowlink.IsSlow(download, s.wait) {
+		s.bytes.Release(0, weight, download, s.wait)
 		return
 	}
 	s.bytes.Release(0, weight, settled.Sub(requested), timeout)
