@@ -72,3 +72,36 @@ func TestDefaultBatchGrowsOnlyIfThatHelps(t *testing.T) {
 		})
 	}
 }
+
+// slowSource takes a fixed time to download each message, and counts the downloads that outlast their call.
+type slowSource struct {
+	broker.Receiver
+	perMessage time.Duration
+	late       int
+}
+
+func (s *slowSource) Receive(ctx context.Context, most int) ([]broker.Delivery, error) {
+	ds, err := s.Receiver.Receive(ctx, most)
+	time.Sleep(time.Duration(len(ds)) * s.perMessage)
+	if len(ds) > 0 && ctx.Err() != nil {
+		s.late++
+	}
+	return ds, err
+}
+
+// On SQS and Service Bus, a Receive that times out returns its late messages to the broker.
+func TestIdleTimeDoesNotEndTheDownloadOfAGrownBatch(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		r := newRig(t, broker.Entity{Topic: "orders", Subscription: "orders/bridge", Lease: time.Minute})
+		defer r.close()
+		r.publish(1000)
+		from := &slowSource{Receiver: r.rcv, perMessage: 45 * time.Millisecond}
+		r.rcv = from
+
+		_, err := r.drain(bridge.Options{Idle: 5 * time.Second})
+		must(t, err)
+		if got := len(r.arrived()); got != 1000 || from.late > 0 {
+			t.Errorf("%d of 1000 messages arrived, and %d downloads timed out", got, from.late)
+		}
+	})
+}

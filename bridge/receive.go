@@ -26,6 +26,9 @@ func (r *run) receiveLoop() {
 	quiet := time.Now() // since when the source has returned no messages
 	var began time.Time // of the request in progress
 	resumed := false    // the last Receive may have left its request open
+	// The next batch can be twice as large as the last, and Idle must not end its download. The
+	// late messages of a Receive can cost a delivery each.
+	var downloadTime time.Duration
 	for {
 		room := r.waitForCapacity()
 		if room == 0 {
@@ -38,12 +41,16 @@ func (r *run) receiveLoop() {
 		var before receiveloop.Transit
 		if r.o.Idle > 0 {
 			receiveloop.Provides(r.from, &before)
-			ctx, cancel = context.WithTimeout(r.ctx, max(time.Until(quiet.Add(r.o.Idle)), time.Millisecond))
+			ctx, cancel = context.WithTimeout(r.ctx, max(time.Until(quiet.Add(r.o.Idle)), downloadTime, time.Millisecond))
 		}
 		ds, err := r.from.Receive(ctx, r.downloads.Cap(room))
 		timedOut := ctx.Err() != nil && r.ctx.Err() == nil
 		cancel()
 		resumed = timedOut && len(ds) == 0
+		downloadTime = 0
+		if len(ds) > 1 {
+			downloadTime = min(3*time.Since(began), slowlink.UsualTimeout)
+		}
 		switch {
 		case len(ds) > 0:
 			r.downloads.Release(0, len(ds), time.Since(began), slowlink.UsualTimeout)
