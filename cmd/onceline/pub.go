@@ -54,9 +54,10 @@ lines, use --raw.
 
 With --json the input is objects, one per line or in an array, in the format of "onceline sub --json":
   {"id": "1", "key": "k", "body": "text", "headers": [{"key": "a", "value": "b"}]}
-A body that is an object or an array is sent as JSON. Use body_base64 and value_base64 for
-binary data. The fields content_type, content_encoding, correlation_id, reply_to and subject set
-the standard properties, as do headers of those names with hyphens. not_before delays a message.
+Each object needs an id. A body that is an object or an array is sent as JSON. Use body_base64 and
+value_base64 for binary data. The fields content_type, content_encoding, correlation_id, reply_to
+and subject set the standard properties, as do headers of those names with hyphens. not_before
+delays a message.
 A dead-lettered message is sent as a deliberate copy, so that its original topic does not drop
 it as a duplicate. Each correction is a new copy, and all groups get it. The dead-letter headers
 are removed if source_topic is --topic.
