@@ -261,6 +261,7 @@ func TestRequestsPerThousandMessages(t *testing.T) {
 		{"busy", "", 1000, 1000, 1000, 1250, 150},
 		{"busy with few polls", "max-requests=4", 1000, 1000, 1000, 250, 150},
 		{"backlog", "", 0, 2000, 100, 220, 150},
+		{"backlog in a plain queue", "fanout=none", 0, 2000, 100, 220, 150},
 	} {
 		atQuota(t, func(t *testing.T, m *meter) {
 			c, e := m.dial(load.query), broker.Entity{Topic: "orders", Group: "billing"}
@@ -281,7 +282,8 @@ func TestRequestsPerThousandMessages(t *testing.T) {
 			}
 			time.Sleep(2 * time.Second) // includes the extra polls that end empty
 			perThousand := func(op string) int { n, _ := m.take(op); return n * 1000 / load.messages }
-			sends, receives, deletes := perThousand("SendMessageBatch"), perThousand("ReceiveMessage"), perThousand("DeleteMessageBatch")
+			sends := perThousand("SendMessageBatch") + perThousand("") // a new topic with a group uses SNS
+			receives, deletes := perThousand("ReceiveMessage"), perThousand("DeleteMessageBatch")
 			t.Logf("idle: %d receives a minute; %s, %d a second: %d sends, %d receives, %d deletes", idle, load.name, load.perSecond, sends, receives, deletes)
 			m.mu.Lock()
 			defer m.mu.Unlock()
