@@ -169,5 +169,6 @@ func (s *Server) checkToken(token, audience string) (claims Claims, reason strin
 func isWithinScope(path, scope string) bool {
 	path, _, _ = strings.Cut(path, "?")
 	scope, _, _ = strings.Cut(scope, "?")
+	scope = strings.TrimSuffix(scope, "/")
 	return scope == "" || path == scope || strings.HasPrefix(path, scope+"/")
 }
