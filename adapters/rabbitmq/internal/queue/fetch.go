@@ -125,6 +125,12 @@ func (r *receiver) deliverKept(k *lateMessages, most int, out *driver.Batch) int
 // arrive before the cancel's response, so a fetch never waits for a batch to
 // fill.
 func (r *receiver) consumeAndCancel(ctx context.Context, c *channel, most int) (h fetched) {
+	// A quorum queue requeues the deliveries that the cancel overtakes (RMQ-F-450), which would
+	// dead-letter them at this limit. A consumer that is full has no delivery in transit.
+	if r.entity.MaxDeliveries == 1 {
+		most = 1
+	}
+
 	r.count++
 	tag := "onceline-" + strconv.Itoa(r.count)
 	in, trip, err := c.consume(r.queue, tag, min(most, 65535), nil)

@@ -5,6 +5,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -129,5 +130,40 @@ func TestRealStreamKeepsOrder(t *testing.T) {
 		e := rabbittest.Entity(t, c)
 		at.Publish(t, at.OpenPublisher(t, c, e.Topic), at.Backlog(n, 3)...)
 		at.ConsumeBacklog(t, at.Subscribe(t, c, e), n, 8, 0)
+	}
+}
+
+// A quorum queue requeues the deliveries that a cancel overtakes (RMQ-F-450). With a limit of one
+// delivery, that would dead-letter them.
+func TestRealReceiveGetsEachMessageThatHasOneDelivery(t *testing.T) {
+	const n = 1000
+	h := realHost(t)
+	c := h.dial(t)
+	e := rabbittest.Entity(t, c, func(e *broker.Entity) {
+		e.DeadLetter = e.Topic + "-dead"
+		e.MaxDeliveries = 1
+	})
+	r, p := at.Subscribe(t, c, e), at.OpenPublisher(t, h.dial(t), e.Topic)
+
+	var publishers sync.WaitGroup
+	defer publishers.Wait()
+	for part := range slices.Chunk(rabbittest.Messages(n, 0), n/4) {
+		publishers.Go(func() {
+			for _, m := range part {
+				if _, err := p.Publish(t.Context(), m); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+
+	for received := 0; received < n; {
+		ds := at.TryReceive(t, r, n, at.Timeout)
+		if len(ds) == 0 {
+			t.Fatalf("received %d of %d messages", received, n)
+		}
+		received += len(ds)
+		at.Settle(t, r, broker.Ack, ds...)
 	}
 }
