@@ -89,7 +89,7 @@ func (s *slowSource) Receive(ctx context.Context, most int) ([]broker.Delivery, 
 	return ds, err
 }
 
-// On SQS and Service Bus, a Receive that times out returns its late messages to the broker.
+// On SQS, a Receive that times out returns its late messages to the broker.
 func TestIdleTimeDoesNotEndTheDownloadOfAGrownBatch(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		r := newRig(t, broker.Entity{Topic: "orders", Subscription: "orders/bridge", Lease: time.Minute})

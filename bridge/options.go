@@ -102,7 +102,8 @@ type Options struct {
 	Count uint64
 	// Idle ends the bridge if the source has returned no messages for this long, and none are
 	// in flight. A source is not idle while it is unreachable, or while a download is in progress.
-	// Pub/Sub and SQS must also have returned an empty response. Zero means never.
+	// Pub/Sub and SQS must also have returned an empty response. If the last batch took long to
+	// arrive, the bridge can wait up to 10 s for the next. Zero means never.
 	Idle time.Duration
 	// Patience ends the bridge with [ErrStuck] if messages are in flight, and none has
 	// finished for this long. Zero means that the bridge waits out any outage.

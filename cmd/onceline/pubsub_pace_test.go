@@ -170,7 +170,7 @@ func TestPubAndSubAdaptTheirBatchesToTheLink(t *testing.T) {
 	}
 }
 
-// On SQS and Service Bus, a Receive that times out returns its late messages to the broker.
+// On SQS, a Receive that times out returns its late messages to the broker.
 func TestBatchesOfSubArriveWithinItsWait(t *testing.T) {
 	for rate := 30_000; rate < 200_000; rate += 10_000 {
 		bubbletest.Run(t, func(t *testing.T) {
