@@ -38,9 +38,10 @@ const (
 	// so it costs less. The rate must be low, or the cost of the leases could keep a slow database below it.
 	maxLeaseRate = 100
 	// The load is a count of rows that falls at maxLeaseRate. It is light below lightLoad. maxLoad lets
-	// it outlast the pause between two checks of a busy outbox.
+	// it outlast the pause between two checks of a busy outbox. A higher value would leave more rows to
+	// turns after each burst.
 	lightLoad = 60
-	maxLoad   = 150
+	maxLoad   = 100
 
 	// The horizon is read again after horizonRows rows. After maxHorizonRows, it is no longer trusted.
 	horizonRows    = 250

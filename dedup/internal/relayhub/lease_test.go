@@ -57,8 +57,10 @@ func TestCommitsLeaseOnlyUnderALightLoad(t *testing.T) {
 		wantLeased(t, "at a rate that saturates a slow database", o.add(2000, 170), 1, 200)
 		time.Sleep(2 * time.Second)
 		wantLeased(t, "under a heavy load", o.add(5000, 1000), 1, 100)
-		time.Sleep(time.Second)
-		wantLeased(t, "afterwards", o.add(100, 20), 99, 100)
+		time.Sleep(300 * time.Millisecond)
+		wantLeased(t, "between two checks of a busy outbox", o.add(1, 10), 0, 0)
+		time.Sleep(100 * time.Millisecond)
+		wantLeased(t, "half a second later", o.add(100, 20), 99, 100)
 
 		o.seq = 1
 		wantLeased(t, "after a restart of the sequence", o.add(5000, 1000), 1, 100)
