@@ -47,11 +47,13 @@ type shop struct {
 	orders, mails *onceline.Topic[string]
 }
 
-func openShop(t *testing.T, db *sql.DB) shop {
+func openShop(t *testing.T, db *sql.DB) shop { return openShopWith(t, db, noMaintenance) }
+
+func openShopWith(t *testing.T, db *sql.DB, store dedup.OpenOptions) shop {
 	url := "mem://" + rand.Text()
 	s := must(onceline.Open(bounded(t), onceline.Config{
 		DB:        db,
-		Store:     dedup.OpenOptions{NoMaintenance: true}, // the fixtures outlive the window
+		Store:     store,
 		Broker:    "mem://shop",
 		Dial:      func(ctx context.Context, _ string) (broker.Conn, error) { return broker.Open(ctx, url) },
 		ErrorHook: func(error) {},
@@ -149,7 +151,10 @@ func finishWork(t *testing.T, db *sql.DB) {
 	}
 	apply := func(_ context.Context, _ *sql.Tx, e onceline.Event[string]) error { return note(e) }
 
-	s := openShop(t, db)
+	// After the window, an ID names a new event. So the window must outlast the fixtures.
+	store := noMaintenance
+	store.Window = 100 * 365 * 24 * time.Hour
+	s := openShopWith(t, db, store)
 	s.orders.Handle("billing", apply)
 	s.mails.HandleExternal("mailer", func(_ context.Context, _ string, e onceline.Event[string]) error { return note(e) })
 	onceline.NewTopic[string](s.Service, "shop.invoices").Handle("archive", apply)
