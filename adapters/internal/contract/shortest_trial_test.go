@@ -264,6 +264,9 @@ func (s *trial) checkProperty() {
 	dead := s.deadLetters()
 	var missing []string
 	waitUntil(7*time.Minute, func() bool { // the longest backoff and a lease
+		if len(missing) > 0 && s.want.takesHealthy { // a running replica may have dead-lettered them since
+			dead = s.deadLetters()
+		}
 		missing = nil
 		for _, m := range s.unhandled() {
 			if _, isDead := dead[m.ID]; !isDead {
