@@ -186,7 +186,7 @@ func (r *Receiver) deadLetterOverLimit(as []*acquired) (rest []*acquired, failed
 		x := ack{a: a, kind: ackAccept}
 		if errs[i] != nil {
 			failed, x.kind, x.keep = errs[i], ackRenew, true
-			if !r.renewsLocked() || a.expired(now) {
+			if r.closing || !r.renewsLocked() || a.expired(now) { // Close doesn't wait for a renewal
 				r.keepForRedeliveryLocked(a, a.lease, 0)
 				continue
 			}

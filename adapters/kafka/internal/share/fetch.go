@@ -206,7 +206,11 @@ func (s *session) fetch(n int, park time.Duration) ([]*acquired, error) {
 	req := s.fetchRequest(n, park)
 	s.r.mu.Lock()
 	life := s.life
+	isClosing := s.r.closing
 	s.r.mu.Unlock()
+	if isClosing { // Close may have ended this session, and would abandon the response of a new one
+		return nil, broker.ErrClosed
+	}
 
 	// The request has no timeout. Abandoning a response would spend a delivery of each of its records,
 	// and lose those that are on their last. franz-go ends the request if the connection is silent.
