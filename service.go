@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"time"
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
@@ -135,7 +136,7 @@ func (s *Service) DB() *sql.DB { return s.db.SQL }
 //
 // If the commit gets no response, the error is [dedup.ErrCommitUnknown].
 func (s *Service) InTx(ctx context.Context, f func(tx *sql.Tx) error) error {
-	var t transaction
+	t := transaction{began: time.Now()}
 	defer s.sendEvents(&t)
 	err := s.db.Transact(ctx, func(tx *sql.Tx) error {
 		s.transactions.Store(tx, &t)

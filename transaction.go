@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/onceline/onceline/broker"
 	"github.com/onceline/onceline/dedup"
@@ -12,6 +13,7 @@ import (
 
 // transaction is the service's record of a transaction of [Service.InTx], which includes those of handlers.
 type transaction struct {
+	began                     time.Time
 	topics                    sync.Map // maps the name of each topic that it has published to, to *addedEvents
 	isCommitted, isRolledBack atomic.Bool
 	// hasFailedHandler is set if a part of the transaction may have been rolled back.
@@ -21,7 +23,7 @@ type transaction struct {
 // addedEvents describes the events that a transaction has published to one topic.
 type addedEvents struct {
 	count, bytes atomic.Int64
-	endLease     func(committed bool) // nil unless the commit may lease the events
+	endLease     func(committed bool) (isTaken bool) // nil unless the commit may lease the events
 }
 
 // add records messages that are being added to the outbox.
@@ -54,7 +56,7 @@ func (s *Service) offerEvents(t *transaction, tx *sql.Tx) {
 	}
 	for name, found := range t.topics.Range {
 		added := found.(*addedEvents)
-		added.endLease = s.database.LeaseAtCommit(tx, name.(string), int(added.count.Load()), int(added.bytes.Load()))
+		added.endLease = s.database.LeaseAtCommit(tx, name.(string), int(added.count.Load()), int(added.bytes.Load()), t.began)
 	}
 }
 
@@ -62,9 +64,9 @@ func (s *Service) offerEvents(t *transaction, tx *sql.Tx) {
 func (s *Service) sendEvents(t *transaction) {
 	committed := t.isCommitted.Load()
 	for name, found := range t.topics.Range {
-		if end := found.(*addedEvents).endLease; end != nil {
-			end(committed)
-		} else if committed {
+		end := found.(*addedEvents).endLease
+		isTaken := end != nil && end(committed)
+		if committed && !isTaken {
 			s.runner.Wake(name.(string))
 		}
 	}

@@ -43,11 +43,11 @@ const (
 )
 
 // leaseAtCommit implements [sqlstore.Extension].LeaseAtCommit.
-func (s *SQL) leaseAtCommit(tx *sql.Tx, topic string, rows, bytes int) (end func(committed bool)) {
+func (s *SQL) leaseAtCommit(tx *sql.Tx, topic string, rows, bytes int, began time.Time) (end func(committed bool) (isTaken bool)) {
 	if !s.isPipelined(tx) {
 		return nil
 	}
-	return relayhub.Of(s).LeaseAtCommit(s.openTxOf(tx), topic, relayhub.Added{Rows: rows, Bytes: bytes})
+	return relayhub.Of(s).LeaseAtCommit(s.openTxOf(tx), topic, relayhub.Added{Rows: rows, Bytes: bytes, Began: began})
 }
 
 // LeaseAtCommit adds the lease to the request that commits tx, which is an *openTx.

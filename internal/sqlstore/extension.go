@@ -51,9 +51,9 @@ type Extension struct {
 	ShareChecks func(replicas int)
 	// LeaseAtCommit offers the rows that tx has added to a topic, with bodies of the given total size, to
 	// the topic's relay, which may send them directly after the commit. It must follow the last statement
-	// of tx. Unless it returns nil, the caller must call end after the transaction, and need not wake the
-	// relay. It is nil except for PostgreSQL.
-	LeaseAtCommit func(tx *sql.Tx, topic string, rows, bytes int) (end func(committed bool))
+	// of tx. Unless it returns nil, the caller must call end after the transaction. If end returns true,
+	// the relay needs no wake-up. It is nil except for PostgreSQL.
+	LeaseAtCommit func(tx *sql.Tx, topic string, rows, bytes int, began time.Time) (end func(committed bool) (isTaken bool))
 	// OwnsDB is true if package oncelinepgx has opened the *sql.DB for this store. The service closes
 	// it, although it was passed as Config.DB.
 	OwnsDB bool

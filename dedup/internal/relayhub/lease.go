@@ -1,6 +1,7 @@
 package relayhub
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -19,29 +20,50 @@ type Lease struct {
 const LeaseReason = "its writer is sending it"
 
 // Added describes the rows that a transaction has added to one topic.
-type Added struct{ Rows, Bytes int }
-
-// LeaseAtCommit offers the rows that tx has added to the topic's relay. It must follow the last
-// statement of tx. Unless it returns nil, the caller must call end after the transaction, and need
-// not wake the relay.
-func (h *Hub) LeaseAtCommit(tx any, topic string, added Added) (end func(committed bool)) {
-	for _, s := range h.subscribersOf(topic) {
-		if s.Lease != nil {
-			return s.Lease(tx, added)
-		}
-	}
-	return nil
+type Added struct {
+	Rows, Bytes int
+	Began       time.Time // when the transaction began, including its wait for a connection
 }
 
+// LeaseAtCommit offers the rows that tx has added to the topic's relay. It must follow the last
+// statement of tx. The caller must call end after the transaction. If end returns false after a commit,
+// the caller must wake the relay.
+func (h *Hub) LeaseAtCommit(tx any, topic string, added Added) (end func(committed bool) (isTaken bool)) {
+	var endLease func(committed bool)
+	for _, s := range h.subscribersOf(topic) {
+		if s.Lease != nil {
+			endLease = s.Lease(tx, added)
+			break
+		}
+	}
+
+	return func(committed bool) bool {
+		if committed {
+			h.Leases.observeTransaction(time.Since(added.Began))
+		}
+		if endLease != nil {
+			endLease(committed)
+		}
+		return endLease != nil
+	}
+}
+
+// A lease makes its transaction longer, and a turn sends several rows at once. So turns take over when
+// the transactions of all processes overlap. Writers that run as fast as they can overlap with and without
+// leases. Their rate would be a worse signal, because the cost of the leases can keep it below any limit.
+//
+// The load is an amount of time. Each new row adds a transaction's duration, divided by maxOverlap, and
+// the time that has passed is subtracted.
 const (
-	// maxLeaseRate is the number of rows per second from which turns take over. A turn sends several rows,
-	// so it costs less. The rate must be low, or the cost of the leases could keep a slow database below it.
-	maxLeaseRate = 100
-	// The load is a count of rows that falls at maxLeaseRate. It is light below lightLoad. maxLoad lets
-	// it outlast the pause between two checks of a busy outbox. A higher value would leave more rows to
-	// turns after each burst.
-	lightLoad = 60
-	maxLoad   = 100
+	// maxOverlap is the mean number of open transactions from which the load rises.
+	maxOverlap = 1.5
+	// maxRowLoad is the most that a row adds. So 100 rows a second are light, however long transactions are.
+	maxRowLoad = 10 * time.Millisecond
+	// The load is light below lightLoad. A higher maxLoad would leave more rows to turns after each burst.
+	lightLoad = 300 * time.Millisecond
+	maxLoad   = 400 * time.Millisecond
+	// loadLifetime is longer than the pause between two checks of a busy outbox.
+	loadLifetime = 400 * time.Millisecond
 
 	// The horizon is read again after horizonRows rows. After maxHorizonRows, it is no longer trusted.
 	horizonRows    = 250
@@ -64,8 +86,10 @@ type Horizon struct {
 type LeasePolicy struct {
 	mu      sync.Mutex
 	highest int64 // the highest seq that was observed
-	load    float64
+	load    time.Duration
 	loadAt  time.Time
+	// transaction is a moving average of the durations of this process's transactions, or 0 before the first.
+	transaction time.Duration
 
 	horizon    Horizon
 	horizonSeq int64 // highest, when horizon was read
@@ -84,15 +108,20 @@ func (p *LeasePolicy) Observe(seq int64) {
 	case seq <= p.highest:
 		return
 	default:
-		p.load = min(max(p.loadLocked()+float64(seq-p.highest), 0), maxLoad)
+		rowLoad := min(cmp.Or(p.transaction.Seconds(), 1)/maxOverlap, maxRowLoad.Seconds())
+		load := (p.load - time.Since(p.loadAt)).Seconds() + rowLoad*float64(seq-p.highest)
+		p.load = time.Duration(min(max(load, 0), maxLoad.Seconds()) * float64(time.Second))
 	}
 	p.highest = seq
 	p.loadAt = time.Now()
 }
 
-// loadLocked returns the load now, which is negative after a pause.
-func (p *LeasePolicy) loadLocked() float64 {
-	return p.load - maxLeaseRate*time.Since(p.loadAt).Seconds()
+// observeTransaction records the duration of a transaction that has committed new rows.
+func (p *LeasePolicy) observeTransaction(took time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.transaction = cmp.Or(p.transaction, took)
+	p.transaction += (took - p.transaction) / 8
 }
 
 // lastRowAt returns when a new row was last observed.
@@ -107,7 +136,7 @@ func (p *LeasePolicy) lastRowAt() time.Time {
 func (p *LeasePolicy) Allows() (ok, mustRead bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.loadLocked() >= lightLoad {
+	if p.load >= lightLoad && time.Since(p.loadAt) < loadLifetime {
 		return false, false
 	}
 

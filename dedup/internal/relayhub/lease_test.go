@@ -14,7 +14,8 @@ type leasedOutbox struct {
 	policy    LeasePolicy
 	seq       int64
 	idsPerRow int64
-	oldest    int64 // the ID at which a long transaction has begun, or 0
+	took      time.Duration // the duration of each row's transaction, or 0 if other processes add the rows
+	oldest    int64         // the ID at which a long transaction has begun, or 0
 	err       error
 }
 
@@ -27,6 +28,9 @@ func (o *leasedOutbox) add(rows, perSecond int) (leased int) {
 		}
 		if ok {
 			leased++
+		}
+		if o.took > 0 {
+			o.policy.observeTransaction(o.took)
 		}
 		o.seq++
 		o.policy.Observe(o.seq)
@@ -64,6 +68,36 @@ func TestCommitsLeaseOnlyUnderALightLoad(t *testing.T) {
 
 		o.seq = 1
 		wantLeased(t, "after a restart of the sequence", o.add(5000, 1000), 1, 100)
+	})
+}
+
+func TestCommitsLeaseUntilTransactionsOverlap(t *testing.T) {
+	const ms = time.Millisecond
+	for _, c := range []struct {
+		name        string
+		perSecond   int
+		took        time.Duration
+		least, most int
+	}{
+		{"short transactions", 200, 5 * ms, 1999, 1999},
+		{"one writer on a fast database", 2000, ms / 2, 1999, 1999},
+		{"two writers without a pause", 400, 5 * ms, 1, 400},
+		{"eight writers on a busy database", 200, 40 * ms, 1, 100},
+		{"long transactions at a low rate", 90, 200 * ms, 1999, 1999},
+	} {
+		bubbletest.Run(t, func(t *testing.T) {
+			o := leasedOutbox{seq: 5000, idsPerRow: 3, took: c.took}
+			wantLeased(t, c.name, o.add(2000, c.perSecond), c.least, c.most)
+		})
+	}
+}
+
+func TestLeasesResumeUnderSteadyTrafficAfterABurst(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		o := leasedOutbox{seq: 5000, idsPerRow: 3, took: 12 * time.Millisecond}
+		wantLeased(t, "in the burst", o.add(2000, 700), 1, 100)
+		o.took = 5 * time.Millisecond
+		wantLeased(t, "in the next two seconds", o.add(400, 200), 320, 400)
 	})
 }
 
