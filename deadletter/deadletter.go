@@ -117,13 +117,17 @@ var ErrOtherSource = errors.New("the message failed in another topic")
 // given as from. The zero Filter removes all.
 //
 // A message without a record of its failure may be a live one. It stays, and Delete returns
-// ErrInvalid, unless from is the group [broker.DeadLetterGroup], from has both Topic and Subscription,
-// or the Filter has IDs or Match.
+// ErrInvalid, unless from is the group [broker.DeadLetterGroup], or a Subscription that is confirmed
+// by its Topic or by Filter.Match.
 func Delete(ctx context.Context, c broker.Conn, from broker.Entity, o Options) (Result, error) {
 	var spared int
-	namesMessages := len(o.Filter.IDs) > 0 || o.Filter.Match != nil
-	if !namesMessages && !isNamedAsDeadLetters(from) {
+	others := o.Filter.Match
+	callerDecides := others != nil && from.Group == ""
+	if !callerDecides && !isNamedAsDeadLetters(from) {
 		o.Filter.Match = func(m *broker.DeadLetteredMessage) bool {
+			if others != nil && !others(m) {
+				return false
+			}
 			if !hasFailed(m) {
 				spared++
 			}

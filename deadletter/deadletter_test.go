@@ -124,8 +124,14 @@ func TestDeleteKeepsTheBacklogOfAWorkingGroup(t *testing.T) {
 	check(t, err)
 
 	for _, from := range []broker.Entity{orders, {Subscription: "orders/billing"}} {
-		if r, err := deadletter.Delete(t.Context(), c, from, deadletter.Options{}); r.Done != 0 || !errors.Is(err, broker.ErrInvalid) {
-			t.Errorf("Delete of %+v returned %+v, %v", from, r, err)
+		filters := []deadletter.Filter{{}, {IDs: []string{"live"}}}
+		if from.Group != "" {
+			filters = append(filters, deadletter.Filter{Match: func(*broker.DeadLetteredMessage) bool { return true }})
+		}
+		for _, f := range filters {
+			if r, err := deadletter.Delete(t.Context(), c, from, deadletter.Options{Filter: f}); r.Done != 0 || !errors.Is(err, broker.ErrInvalid) {
+				t.Errorf("Delete of %+v with %+v returned %+v, %v", from, f, r, err)
+			}
 		}
 	}
 	if backlog, err := broker.BacklogOf(t.Context(), c, orders); err != nil || backlog.Waiting.Value != 1 {
