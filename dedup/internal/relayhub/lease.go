@@ -55,8 +55,8 @@ func (h *Hub) LeaseAtCommit(tx any, topic string, added Added) (end func(committ
 // The load is an amount of time. Each new row adds a transaction's duration, divided by maxOverlap, and
 // the time that has passed is subtracted.
 const (
-	// maxOverlap is the mean number of open transactions from which the load rises.
-	maxOverlap = 1.5
+	// maxOverlap is the mean number of open transactions from which the load rises. Two writers exceed it.
+	maxOverlap = 1.75
 	// maxRowLoad is the most that a row adds. So 100 rows a second are light, however long transactions are.
 	maxRowLoad = 10 * time.Millisecond
 	// The load is light below lightLoad. A higher maxLoad would leave more rows to turns after each burst.

@@ -79,9 +79,9 @@ func TestCommitsLeaseUntilTransactionsOverlap(t *testing.T) {
 		took        time.Duration
 		least, most int
 	}{
-		{"short transactions", 200, 5 * ms, 1999, 1999},
+		{"short transactions", 200, 8 * ms, 1999, 1999},
 		{"one writer on a fast database", 2000, ms / 2, 1999, 1999},
-		{"two writers without a pause", 400, 5 * ms, 1, 400},
+		{"two writers without a pause, after about two seconds", 400, 5 * ms, 1, 900},
 		{"eight writers on a busy database", 200, 40 * ms, 1, 100},
 		{"long transactions at a low rate", 90, 200 * ms, 1999, 1999},
 	} {
