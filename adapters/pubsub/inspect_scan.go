@@ -51,7 +51,8 @@ func (c *conn) ScanDeadLetters(ctx context.Context, e broker.Entity, scan broker
 	}
 	if p := sub.DeadLetterPolicy; p != nil {
 		return broker.Errorf(broker.ErrUnsupported, nil,
-			"scan dead letters of %s: it has a dead-letter policy, and each scan would count towards its limit of %d deliveries; scan its dead-letter topic, or remove the policy", sub.Name, deliveryLimitOf(p))
+			"scan dead letters of %s: it has a dead-letter policy, and each scan would count towards its limit of %d deliveries. "+
+				"If it holds live messages, scan its dead-letter topic instead. If it holds dead letters, remove the policy", sub.Name, deliveryLimitOf(p))
 	}
 	s := &scanner{c: c, sub: sub, scan: scan, wait: cmp.Or(c.opts.pullWait, scanPullWait), snapshotError: snapshotError,
 		sources: map[string]string{}, blockedKeys: map[string]bool{}}

@@ -83,7 +83,8 @@ func (in *inspection) liftDeliveryLimit(ctx context.Context, e broker.Entity, dr
 	}
 	refuse := func(cause error) error {
 		return broker.Errorf(broker.ErrUnsupported, cause,
-			"remove dead letters from %s: removing counts a delivery for each message that stays, and the entity's delivery limit is only %d; set its MaxDeliveryCount to %d", in.name, limit, unlimitedDeliveries)
+			"remove dead letters from %s: removing counts a delivery for each message that stays, and the entity's delivery limit is only %d. "+
+				"If it holds live messages, name its dead letters instead. If it holds dead letters, set its MaxDeliveryCount to %d", in.name, limit, unlimitedDeliveries)
 	}
 	isDefault := limit == defaultDeliveries || limit == driver.DefaultDeliveries
 	if e.Group != broker.DeadLetterGroup || !in.facts.isOurs() || in.facts.mark().isLowered || !isDefault {

@@ -49,7 +49,8 @@ func (c *conn) ScanDeadLetters(ctx context.Context, e broker.Entity, scan broker
 	}
 	if q.DeadLetter != "" {
 		return broker.Errorf(broker.ErrUnsupported, nil,
-			"scan dead letters of %s: the queue has a redrive policy, and each scan would count towards its limit of %d deliveries; scan its dead-letter queue, or remove the policy", q.Name, q.MaxDeliveries)
+			"scan dead letters of %s: the queue has a redrive policy, and each scan would count towards its limit of %d deliveries. "+
+				"If it holds live messages, scan its dead-letter queue instead. If it holds dead letters, remove the policy", q.Name, q.MaxDeliveries)
 	}
 	whyHidden := "another consumer or scan may hold the rest, or the count may be up to a minute old"
 	if q.FIFO {
