@@ -57,18 +57,34 @@ func (g *Gate) waitUntilOpen(done <-chan struct{}) bool {
 // SlowDown applies s to all later traffic.
 func (g *Gate) SlowDown(s fault.Slowness) { g.slow.Store(&s) }
 
+// stallDelay is the delay from which data in transit also blocks the opposite direction. TCP's
+// acknowledgements would wait behind that data, so a connection is never dead in only one direction.
+const stallDelay = time.Minute
+
+// A stall is the time until which both directions of one connection are blocked.
+type stall struct{ until atomic.Pointer[time.Time] }
+
 // waitForTransit waits for the time that n bytes take on the slow network, and
 // then until the gate is open. It returns false if done is closed first.
-func (g *Gate) waitForTransit(n int, done <-chan struct{}) bool {
+func (g *Gate) waitForTransit(n int, connection *stall, done <-chan struct{}) bool {
+	var d time.Duration
 	if s := g.slow.Load(); s != nil {
-		if d := transitTime(s, n); d > 0 {
-			t := time.NewTimer(d)
-			defer t.Stop()
-			select {
-			case <-t.C:
-			case <-done:
-				return false
-			}
+		d = transitTime(s, n)
+		if s.Delay >= stallDelay {
+			connection.until.Store(new(time.Now().Add(s.Delay)))
+		}
+	}
+	if until := connection.until.Load(); until != nil {
+		d = max(d, time.Until(*until))
+	}
+
+	if d > 0 {
+		t := time.NewTimer(d)
+		defer t.Stop()
+		select {
+		case <-t.C:
+		case <-done:
+			return false
 		}
 	}
 	return g.waitUntilOpen(done)

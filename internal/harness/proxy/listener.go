@@ -193,6 +193,7 @@ type listenerConn struct {
 	taken bool // the broker has accepted it; guarded by front.mu
 	done  chan struct{}
 	once  sync.Once
+	stall stall
 
 	onClose func()
 }
@@ -201,7 +202,7 @@ type listenerConn struct {
 // returns the bytes.
 func (c *listenerConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if n > 0 && !c.front.Gate.waitForTransit(n, c.done) {
+	if n > 0 && !c.front.Gate.waitForTransit(n, &c.stall, c.done) {
 		return 0, net.ErrClosed
 	}
 	return n, err
@@ -209,7 +210,7 @@ func (c *listenerConn) Read(b []byte) (int, error) {
 
 // Write blocks while the gate is closed.
 func (c *listenerConn) Write(b []byte) (int, error) {
-	if !c.front.Gate.waitForTransit(len(b), c.done) {
+	if !c.front.Gate.waitForTransit(len(b), &c.stall, c.done) {
 		return 0, net.ErrClosed
 	}
 	return c.Conn.Write(b)

@@ -35,6 +35,7 @@ type Link struct {
 	Done           chan struct{} // closed when the link ends
 	once           sync.Once
 	cutting        atomic.Bool
+	stall          stall
 	Workers        sync.WaitGroup // the goroutines that serve starts
 }
 
@@ -258,7 +259,7 @@ func (d *Writer) Write(b []byte) bool {
 	if len(b) == 0 {
 		return true
 	}
-	if !d.Link.Gate.waitForTransit(len(b), d.Link.Done) {
+	if !d.Link.Gate.waitForTransit(len(b), &d.Link.stall, d.Link.Done) {
 		return false
 	}
 	d.mu.Lock()

@@ -152,8 +152,9 @@ func (c *crowd) cutSlowLink() error {
 // data. New connections work.
 //
 // The silence first gathers requests, so that their responses fall into that period. Otherwise only the
-// clients' direction would be dead, and the broker's heartbeats would still arrive. That can still happen
-// if the first request is a long poll; see isDeadInOneDirectionLocked.
+// clients' direction would be dead, and the broker's heartbeats would still arrive. Onceline's proxies
+// prevent that. With another target, it can still happen if the first request is a long poll; see
+// isDeadInOneDirectionLocked.
 func (c *crowd) killConnections() error {
 	restore, err := c.w.Silence(c.ctx)
 	sleep.For(c.ctx, witnessPause)
