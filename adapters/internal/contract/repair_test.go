@@ -318,13 +318,31 @@ func keyKeepsItsOrder(s *repair) {
 	}
 }
 
-// A removal from a live group may be refused, and then its dry run is refused too.
+// An adapter may refuse a removal from a live group, and then refuses its dry run too. Package deadletter
+// never requests such a removal.
 func liveTopicIsNotCopied(s *repair) {
 	s.send(s.orders.Topic, orders("a", "b", "c")...)
-	o := deadletter.Options{Filter: deadletter.Filter{IDs: []string{"b"}}, DryRun: true}
-	_, predicted := deadletter.Delete(s.ctx(), s.conn, s.orders, o)
-	o.DryRun = false
-	_, err := deadletter.Delete(s.ctx(), s.conn, s.orders, o)
+	removeB := func(dryRun bool) error {
+		check := func([]bool) error { return nil }
+		return broker.ScanDeadLetters(s.ctx(), s.conn, s.orders, broker.DeadLetterScan{
+			Removes:  !dryRun,
+			DryRun:   dryRun,
+			SetCheck: func(f func([]bool) error) { check = f },
+			Visit: func(batch []broker.DeadLetteredMessage, remove []bool) error {
+				intended := make([]bool, len(batch))
+				for i := range batch {
+					intended[i] = batch[i].ID == "b"
+				}
+				if err := check(intended); err != nil {
+					return err
+				}
+				copy(remove, intended)
+				return nil
+			},
+		})
+	}
+	predicted := removeB(true)
+	err := removeB(false)
 	if !errors.Is(err, broker.ErrIncomplete) && s.supports(predicted == nil, err) {
 		s.wantHandled(s.orders, false, "a", "c")
 	} else {
