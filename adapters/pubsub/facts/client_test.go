@@ -248,7 +248,7 @@ func factAckBatches(t *testing.T, addr string) {
 		most, all = max(most, len(a.AckIds)), all+len(a.AckIds)
 	}
 	t.Logf("%d acks in %d requests, at most %d in one", all, len(f.tap.acks), most)
-	if all != n || most != 1000 {
+	if all != n || most != clientAckBatch {
 		t.Errorf("%d acks in %d requests, at most %d in one", all, len(f.tap.acks), most)
 	}
 }
