@@ -141,6 +141,9 @@ func prioritiesAreVisitedOnce(s *inspected) {
 		ms[i].Headers = broker.Headers{{Key: "onceline-native-rabbitmq-priority", Value: fmt.Sprint(1 + i%3*4)}}
 	}
 	s.publish("/"+s.dead.Subscription, ms...)
+	if s.checkRefusal(60) {
+		return
+	}
 	want := s.list()
 	for i := 1; i < len(want); i++ {
 		if want[i].ID == want[i-1].ID {
@@ -226,6 +229,9 @@ func queueFullByPolicyLosesNothing(s *inspected) {
 	raw := s.raw()
 	declareQueue(s, raw, "capped", amqp.Table{"x-queue-type": "quorum"})
 	s.publish("/capped", at.Messages(100, "m")...)
+	if s.checkRefusal(100) {
+		return
+	}
 	for range 4 { // more than the delivery limit
 		if got := s.list(); len(got) != 100 {
 			s.Fatalf("listed %d messages", len(got))

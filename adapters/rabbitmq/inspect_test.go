@@ -21,6 +21,7 @@ import (
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/adapters/rabbitmq/internal/rabbittest"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/deadletter"
 	"github.com/onceline/onceline/localstack/fault"
 	emulator "github.com/onceline/onceline/localstack/rabbitmq"
 	"github.com/onceline/onceline/localstack/servers"
@@ -128,6 +129,23 @@ func definitionsFile(t *testing.T, more map[string]emulator.Permissions, policie
 
 // copies reports whether a listing republishes the messages. Only the emulator has release 4.3.
 func (s *inspected) copies() bool { return s.kind == Quorum && (s.old || s.virtual == nil) }
+
+// checkRefusal reports whether the node is one of 4.0 to 4.2, where an operator's quorum queue with a
+// delivery limit can't be listed. It then checks that a listing is refused, and that a redrive moves all n
+// messages.
+func (s *inspected) checkRefusal(n int64) bool {
+	if !s.copies() || s.old {
+		return false
+	}
+	for range 4 { // more than the policies' delivery limit
+		_, err := s.scan(s.conn, nil)
+		at.WantErr(s, err, broker.ErrUnsupported)
+	}
+	if r, err := deadletter.Redrive(s.Context(), s.conn, s.dead, s.from.Topic, deadletter.Options{}); err != nil || r.Done != n {
+		s.Errorf("the redrive returned %+v: %v", r, err)
+	}
+	return true
+}
 
 func (s *inspected) dial(user string) broker.Conn {
 	return dialURL(s, "rabbitmq://"+user+":guest@"+s.address+"/", Queues(s.kind), Dialer(s.connect))
