@@ -208,7 +208,7 @@ func (r *externalRun) connectCloud(ctx context.Context, product string) (*confor
 // cloudRequests is an upper bound, by broker, on the requests of one full run against one
 // target. It is over twice what a real-time run with faults sends to the emulators, because a
 // service is slower and returns more empty responses. A test checks it.
-var cloudRequests = map[string]int{"sqs": 8000, "pubsub": 8000, "servicebus": 18000}
+var cloudRequests = map[string]int{"sqs": 9000, "pubsub": 9000, "servicebus": 18000}
 
 // requestBound returns the upper bound on the requests of a full run against a
 // URL. It doubles the entry of cloudRequests for SNS, where each Ensure and

@@ -243,7 +243,7 @@ func TestPublicIsFalseOnlyForLocalAndPrivateHosts(t *testing.T) {
 func TestBillStatesTheCostWithoutSecrets(t *testing.T) {
 	t.Parallel()
 	for raw, want := range map[string][]string{
-		"sqs:///?region=eu-central-1&fifo=true":            {"sqs-fifo-cloud", "the vendor's service", "queues", "onceline-", "at most 8000 requests", "12m0s"},
+		"sqs:///?region=eu-central-1&fifo=true":            {"sqs-fifo-cloud", "the vendor's service", "queues", "onceline-", "at most 9000 requests", "12m0s"},
 		"pubsub:///project":                                {"pubsub-cloud", "topics and as many subscriptions"},
 		"servicebus://k:secret@ns.servicebus.windows.net/": {"ns.servicebus.windows.net", "at most 18000"},
 		"nats://token-secret@nats.example.com":             {"nats-cloud", "nats.example.com", "an unknown number of requests"},
