@@ -318,8 +318,8 @@ func keyKeepsItsOrder(s *repair) {
 	}
 }
 
-// An adapter may refuse a removal from a live group, and then refuses its dry run too. Package deadletter
-// never requests such a removal.
+// An adapter may refuse a removal from a live group, and then refuses its dry run too. The test scans
+// directly, because deadletter.Delete spares these messages.
 func liveTopicIsNotCopied(s *repair) {
 	s.send(s.orders.Topic, orders("a", "b", "c")...)
 	removeB := func(dryRun bool) error {
