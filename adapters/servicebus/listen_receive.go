@@ -21,11 +21,8 @@ import (
 // A listener therefore has a network connection of its own, which ends with the link. With
 // the caller's client it requests one message at a time, so a pull that hides an end has lost nothing.
 
-const (
-	// A listener requests up to listenerPull messages at once, and up to listenerBacklogPull of a backlog.
-	listenerPull        = 128
-	listenerBacklogPull = 2048
-)
+// listenerPull is the most messages that a listener requests at once.
+const listenerPull = 128
 
 // listenerSubscription implements listener.Subscription.
 type listenerSubscription struct {
@@ -38,8 +35,7 @@ type listenerSubscription struct {
 	links     *links
 	link      *link                // never replaced
 	ownClient *azservicebus.Client // nil if the connection has the caller's client
-	// leastAsk messages fit into maxFetchedBytes, whatever their size. ask is the size of the next pull.
-	leastAsk, ask int
+	ask       int
 
 	pull    atomic.Pointer[pull]            // nil if no pull is running or waiting to be collected
 	rest    []*azservicebus.ReceivedMessage // arrived, but not yet returned; only Receive uses it
@@ -47,15 +43,14 @@ type listenerSubscription struct {
 }
 
 func (s *listenerSubscription) connect(ctx context.Context, topic *entitySettings) (err error) {
-	s.leastAsk = 1
+	s.ask = 1
 	if s.c.newClient != nil {
 		if s.ownClient, s.links.sockets, err = s.c.newClient(); err != nil {
 			return err
 		}
 		s.links.attaches = nil
-		s.leastAsk = max(1, min(listenerPull, maxFetchedBytes/max(topic.body, 1)))
+		s.ask = max(1, min(listenerPull, maxFetchedBytes/max(topic.body, 1)))
 	}
-	s.ask = s.leastAsk
 	if s.link, err = s.links.get(ctx); err == nil && s.ownClient != nil {
 		s.links.sockets.isPinned.Store(true)
 	}
@@ -91,10 +86,6 @@ func (s *listenerSubscription) Receive(ctx context.Context, limit int, out *driv
 		}
 		s.pull.Store(nil)
 		s.rest = p.ms
-		if s.ownClient != nil {
-			fitting := maxFetchedBytes / max(bodyBytes(p.ms)/len(p.ms), 1)
-			s.ask = max(s.leastAsk, min(4*len(p.ms), listenerBacklogPull, fitting))
-		}
 	}
 
 	n := min(limit, len(s.rest))

@@ -16,7 +16,6 @@ import (
 	at "github.com/onceline/onceline/adapters/internal/adaptertest"
 	"github.com/onceline/onceline/adapters/internal/listener"
 	"github.com/onceline/onceline/broker"
-	"github.com/onceline/onceline/broker/driver"
 	"github.com/onceline/onceline/deadletter"
 	"github.com/onceline/onceline/internal/testing/bubbletest"
 	"github.com/onceline/onceline/localstack/fault"
@@ -337,26 +336,6 @@ func TestListenerSkipsARedriveToAGroup(t *testing.T) {
 		}, broker.ConsumeOptions{})
 		if n := len(heard); n != 1 || <-heard != "new" {
 			b.Errorf("the listener got %d messages, want only the new one: %v", n, err)
-		}
-	})
-}
-
-func TestListenerTakesABacklogOfSmallMessagesInFewPulls(t *testing.T) {
-	onBroadcast(t, func(b broadcast) {
-		const backlog = 20 * listenerPull
-		s, err := at.Unwrap[*conn](b, b.c).subscribeListener(b.Context(), b.group.Topic, &entitySettings{body: 100 << 20}, broker.ListenerOptions{}, new(driver.Monitor))
-		at.WantErr(b, err, nil)
-		defer func() { at.WantErr(b, s.Close(b.Context()), nil) }()
-		at.Publish(b, b.p, at.Messages(backlog, "m")...)
-
-		pulls := 0
-		for got := 0; got < backlog; pulls++ {
-			var batch driver.Batch
-			at.WantErr(b, s.Receive(b.Context(), backlog, &batch), nil)
-			got += batch.Len()
-		}
-		if pulls > 10 {
-			b.Errorf("%d messages took %d pulls", backlog, pulls)
 		}
 	})
 }
