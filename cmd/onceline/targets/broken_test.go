@@ -137,7 +137,7 @@ func TestEachBrokenPromiseIsDetected(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, f := range r.Targets[0].Findings {
-				if f.Observed != string(c.want) || !f.Verdict.Fails() {
+				if measured(f) != string(c.want) || !f.Verdict.Fails() {
 					t.Errorf("%s: %s, %q: %s; want %q", f.Claim, f.Verdict, f.Observed, f.Reason, c.want)
 				}
 			}

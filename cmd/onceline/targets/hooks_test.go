@@ -12,6 +12,7 @@ import (
 	"github.com/onceline/onceline/broker/boundary"
 	"github.com/onceline/onceline/cmd/onceline/targets"
 	"github.com/onceline/onceline/conformance"
+	"github.com/onceline/onceline/conformance/report"
 	"github.com/onceline/onceline/conformance/target"
 	"github.com/onceline/onceline/internal/testing/bubbletest"
 )
@@ -39,7 +40,19 @@ func observed(t *testing.T, target conformance.Target, claim boundary.Claim) (an
 		t.Fatal(err)
 	}
 	f := r.Targets[0].Findings[0]
-	return f.Observed, f.Reason
+	return measured(f), f.Reason
+}
+
+// measured returns the answer that f's probe gave. These tests plant faults, so the suite doesn't
+// expect their answers, and withholds them after a stall of the process. The reason then names the
+// answer, or the verdict if the probe gave none.
+func measured(f report.Finding) string {
+	rest, isWithheld := strings.CutPrefix(f.Reason, conformance.TooBusy+"; the result was ")
+	answer, _, _ := strings.Cut(rest, ":")
+	if !isWithheld || answer == string(report.Failed) || answer == string(report.NotVerifiable) {
+		return f.Observed
+	}
+	return answer
 }
 
 // slowStore is out of time whenever it is asked.

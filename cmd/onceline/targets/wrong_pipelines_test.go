@@ -187,7 +187,7 @@ func TestEachWrongPipelineIsSeen(t *testing.T) {
 				t.Fatal(err)
 			}
 			f := r.Targets[0].Findings[0]
-			if f.Observed != string(c.want) || !f.Verdict.Fails() {
+			if measured(f) != string(c.want) || !f.Verdict.Fails() {
 				t.Errorf("%s, %q: %s; want %q", f.Verdict, f.Observed, f.Reason, c.want)
 			}
 		})

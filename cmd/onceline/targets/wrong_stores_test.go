@@ -218,7 +218,7 @@ func TestEachWrongStoreIsSeen(t *testing.T) {
 				t.Errorf("%d findings", len(r.Targets[0].Findings))
 			}
 			for _, f := range r.Targets[0].Findings {
-				if want := c.want[boundary.Claim(f.Claim)]; f.Observed != string(want) || !f.Verdict.Fails() {
+				if want := c.want[boundary.Claim(f.Claim)]; measured(f) != string(want) || !f.Verdict.Fails() {
 					t.Errorf("%s: %s, %q: %s; want %q", f.Claim, f.Verdict, f.Observed, f.Reason, want)
 				}
 			}
