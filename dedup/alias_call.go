@@ -2,7 +2,6 @@ package dedup
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -14,28 +13,26 @@ import (
 
 // placeholderNote is the prefix of the Note of a placeholder record. The ID of the real call
 // record follows it. A placeholder is stored under the producer's bare dedup ID. It keeps
-// processes that set trust-dedup-id from repeating the call under that ID. The plain ID of a
-// key that includes a topic gets a placeholder too.
+// processes that set trust-dedup-id from repeating the call under that ID.
 const placeholderNote = "placeholder for the call "
 
 // onceForKey works like Once, but takes a key, which may have an [alias].
 func (c *Calls) onceForKey(ctx context.Context, k Key, request []byte, do func(ctx context.Context, key string) ([]byte, error)) (Outcome, error) {
-	o := k.origin
 	if k.plainID != "" {
-		o = origin.Origin{ID: k.ID, DedupID: k.plainID}
+		return c.onceOnTopic(ctx, k, request, do)
 	}
-	if !k.hasAliases() || max(len(o.ID), len(o.DedupID)) > maxCallID {
-		outcome, _, err := c.Once(ctx, cmp.Or(k.plainID, k.ID), request, do)
+	if !k.hasAliases() || max(len(k.ID), len(k.origin.DedupID)) > maxCallID {
+		outcome, _, err := c.Once(ctx, k.ID, request, do)
 		return outcome, err
 	}
 	defer c.stats.begin(1, c.o.Took).end()
-	outcome, err := c.onceForOrigin(ctx, o, request, do)
+	outcome, err := c.onceForOrigin(ctx, k.origin, request, do)
 	return c.stats.count(outcome), err
 }
 
-// onceForOrigin makes the call for a message from a producer that doesn't use Onceline, or for a
-// key that includes a topic. The provider's idempotency key is derived from the ID of the call's
-// record, so every copy of the message must use one record.
+// onceForOrigin makes the call for a message from a producer that doesn't use Onceline. The
+// provider's idempotency key is derived from the ID of the call's record, so every copy of
+// the message must use one record.
 func (c *Calls) onceForOrigin(ctx context.Context, o origin.Origin, request []byte, do func(ctx context.Context, key string) ([]byte, error)) (Outcome, error) {
 	id, err := c.firstCopyID(ctx, o)
 	if err != nil {
@@ -57,7 +54,7 @@ func (c *Calls) onceForOrigin(ctx context.Context, o origin.Origin, request []by
 		}
 		stored = placeholder
 		stored.Version++
-	case !isPlaceholderLike(stored, placeholder) && (stored.Request == nil || bytes.Equal(stored.Request, sum[:])):
+	case !strings.HasPrefix(stored.Note, placeholderNote) && (stored.Request == nil || bytes.Equal(stored.Request, sum[:])):
 		id = o.DedupID // the call was begun under the bare dedup ID
 	}
 	if id != o.ID && id != o.DedupID {
@@ -81,13 +78,6 @@ func (c *Calls) onceForOrigin(ctx context.Context, o origin.Origin, request []by
 		return Unknown, fmt.Errorf("%w: the call succeeded, but its placeholder may still be open: %w", ErrCommitUnknown, failed)
 	}
 	return outcome, err
-}
-
-// isPlaceholderLike reports whether stored is a placeholder of the same kind as mine: either both stand for an ID
-// that includes a topic, or neither does. A placeholder of the other kind may stand for the same message.
-func isPlaceholderLike(stored, mine Call) bool {
-	hasTopic := func(c Call) bool { return strings.HasPrefix(c.Note, placeholderNote+`"`+topicIDPrefix) }
-	return strings.HasPrefix(stored.Note, placeholderNote) && hasTopic(stored) == hasTopic(mine)
 }
 
 // firstCopyID returns the ID of the message that o is a retry of, or o.ID if it isn't a retry.
@@ -119,7 +109,7 @@ func (c *Calls) firstCopyID(ctx context.Context, o origin.Origin) (string, error
 	}
 	// The store may hold a call under this retry's own ID, without aliases. If so, keep using that
 	// record.
-	if own, err := c.load(ctx, c.consumer, o.ID, time.Time{}); err != nil || own.State != 0 && own.State != CallFree {
+	if own, err := c.load(ctx, c.consumer, o.ID, time.Time{}); err != nil || own.mayHaveRun() {
 		return o.ID, err
 	}
 	return string(first.Result), nil

@@ -60,6 +60,9 @@ type Call struct {
 // Marker returns the key under which the record is stored.
 func (c Call) Marker() (Marker, error) { return Key{Consumer: c.Consumer, ID: c.ID}.Marker() }
 
+// mayHaveRun reports whether the record exists, and the provider may have executed its call.
+func (c Call) mayHaveRun() bool { return c.State != 0 && c.State != CallFree }
+
 // CallDriver is the interface that a store implements for [Calls]. Each method commits its own
 // changes and is safe for concurrent use. The errors are the same as for [Driver].Transact.
 type CallDriver interface {

@@ -55,6 +55,8 @@ func SharedTopics(t *testing.T, newHandler func(effect func() error, options ...
 		{name: "plain ID first", d: Shared("placed", "b"), options: plain, runs: true},
 		{name: "copy after the plain ID", d: Shared("placed", "b")},
 		{name: "second copy after the plain ID", d: Shared("placed", "b")},
+		{name: "second topic after the plain ID", d: Shared("paid", "b")},
+		{name: "copy after the second topic", d: Shared("placed", "b")},
 
 		{name: "failure first", d: Shared("placed", "c"), fails: refused, runs: true},
 		{name: "plain ID after a first failure", d: Shared("placed", "c"), options: plain, runs: true},
@@ -105,7 +107,7 @@ func sharedTopics[T any](t *testing.T, s Setup[T]) {
 	outcomes(t, results, dedup.Applied, dedup.Applied, dedup.Duplicate, dedup.Applied)
 }
 
-// callsOfSharedTopics runs [SharedTopics] through CallHandler.
+// callsOfSharedTopics runs [SharedTopics] through CallHandler, and reconciles a call by its message's ID.
 func callsOfSharedTopics(t *testing.T, d dedup.CallDriver) {
 	calls, err := dedup.NewCalls(d, "c", dedup.CallOptions{})
 	if err != nil {
@@ -114,4 +116,25 @@ func callsOfSharedTopics(t *testing.T, d dedup.CallDriver) {
 	SharedTopics(t, func(effect func() error, options ...dedup.HandlerOption) broker.Handler {
 		return dedup.CallHandler(calls, func(context.Context, string, *broker.Delivery) ([]byte, error) { return nil, effect() }, options...)
 	})
+
+	made := map[string]int{} // by message ID, as a provider would count
+	handle := dedup.CallHandler(calls, func(_ context.Context, _ string, d *broker.Delivery) ([]byte, error) {
+		made[d.ID]++
+		return nil, errors.New("the response was lost")
+	})
+	if err := handle(t.Context(), Shared("placed", "lost")); !errors.Is(err, dedup.ErrUnresolved) {
+		t.Fatalf("got %v, want ErrUnresolved", err)
+	}
+	decided, err := calls.Reconcile(t.Context(), func(_ context.Context, c dedup.Call) (dedup.Answer, []byte, string, error) {
+		if made[c.ID] == 0 {
+			return dedup.DidNot, nil, "", nil
+		}
+		return dedup.TookPlace, nil, "", nil
+	})
+	if decided != 1 || err != nil {
+		t.Fatalf("decided %d calls: %v", decided, err)
+	}
+	if err := handle(t.Context(), Shared("placed", "lost")); err != nil || made["lost"] != 1 {
+		t.Errorf("the reconciled call was made %d times: %v", made["lost"], err)
+	}
 }

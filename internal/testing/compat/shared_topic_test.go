@@ -81,7 +81,7 @@ func TestMarkersOfSharedTopics(t *testing.T) {
 			return nil, nil
 		})(bounded(t), &ds[i]))
 	}
-	lines = append(lines, fmt.Sprintf("note of the plain call: %q", must(store.LoadCall(bounded(t), "billing", "order-17"))(t).Note))
+	lines = append(lines, fmt.Sprintf("owner of the plain ID: %s", must(calls.Find(bounded(t), "onceline-owner:order-17"))(t).Result))
 	sameAsRelease(t, "shared-topic.txt", lines)
 
 	eachRelease(t, "shared-topic.txt", func(t *testing.T, content []byte) {
