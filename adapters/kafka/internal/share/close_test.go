@@ -20,13 +20,24 @@ import (
 // Only the scheduler decides these races, so each test runs the fetching goroutine's step itself, at
 // the point of Close at which it could lose a message.
 
-// joinedReceiver returns a member of a group of topic "t", and its session. The dead-letter topic
-// "dead" doesn't exist yet.
+// joinedReceiver returns a member of a group of topic "t", and its session.
 func joinedReceiver(t *testing.T) (*kfake.Cluster, *Receiver, *session) {
-	ctx := at.Context(t, at.Timeout)
+	k := startCluster(t)
+	r := openReceiver(t, k)
+	at.Eventually(t, "an assignment", func() bool { return len(r.leaderSessions()) > 0 })
+	return k, r, r.leaderSessions()[0]
+}
+
+// startCluster returns a broker with the topic "t". The dead-letter topic "dead" doesn't exist yet.
+func startCluster(t *testing.T) *kfake.Cluster {
 	k, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"), kfake.BrokerConfigs(map[string]string{"group.share.heartbeat.interval.ms": "50"}))
 	at.WantErr(t, err, nil)
 	t.Cleanup(k.Close)
+	return k
+}
+
+func openReceiver(t *testing.T, k *kfake.Cluster) *Receiver {
+	ctx := at.Context(t, at.Timeout)
 	c, err := client.Connect(ctx, []kgo.Opt{kgo.SeedBrokers(k.ListenAddrs()...)}, slog.New(slog.DiscardHandler))
 	at.WantErr(t, err, nil)
 	t.Cleanup(c.Client.Close)
@@ -38,8 +49,33 @@ func joinedReceiver(t *testing.T) (*kfake.Cluster, *Receiver, *session) {
 	at.WantErr(t, Ensure(ctx, c, "g", broker.Entity{Topic: "t"}, false), nil)
 	r, err := Open(ctx, c, producers, client.Subscription{Topic: topic, Group: "g", DeadLetter: "dead"})
 	at.WantErr(t, err, nil)
-	at.Eventually(t, "an assignment", func() bool { return len(r.leaderSessions()) > 0 })
-	return k, r, r.leaderSessions()[0]
+	return r
+}
+
+// A member that doesn't leave keeps its partitions until its session times out.
+func TestCloseLeavesTheGroupIfTheJoinIsInFlight(t *testing.T) {
+	k := startCluster(t)
+	var hasLeft atomic.Bool
+	joining, respond := make(chan struct{}, 1), make(chan struct{})
+	k.ControlKey(int16(kmsg.ShareGroupHeartbeat), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		k.KeepControl()
+		switch req.(*kmsg.ShareGroupHeartbeatRequest).MemberEpoch {
+		case 0:
+			client.Signal(joining)
+			k.SleepControl(func() { <-respond })
+		case -1:
+			hasLeft.Store(true)
+		}
+		return nil, nil, false
+	})
+	r := openReceiver(t, k)
+	<-joining
+
+	time.AfterFunc(100*time.Millisecond, func() { close(respond) })
+	at.WantErr(t, r.Close(at.Context(t, at.Timeout)), nil)
+	if !hasLeft.Load() {
+		t.Error("Close returned without leaving the group")
+	}
 }
 
 // Close would abandon the response of that session, with the last deliveries in it.

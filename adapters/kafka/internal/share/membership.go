@@ -70,6 +70,7 @@ func (r *Receiver) heartbeat() (time.Duration, error) {
 	req.SubscribedTopicNames = []string{r.sub.Topic.Name}
 	ctx, cancel := context.WithTimeout(r.life, 10*time.Second)
 	defer cancel()
+	defer r.endJoin()
 	resp, err := r.sendToCoordinator(ctx, req)
 	switch {
 	case err == nil:
@@ -112,6 +113,9 @@ func (r *Receiver) sendToCoordinator(ctx context.Context, req *kmsg.ShareGroupHe
 			return nil, err
 		}
 	}
+	if req.MemberEpoch == 0 && !r.beginJoin() {
+		return nil, broker.ErrClosed
+	}
 	kresp, err := r.cl.Broker(int(node)).Request(ctx, req)
 	if err != nil {
 		return nil, err
@@ -124,6 +128,26 @@ func (r *Receiver) sendToCoordinator(ctx context.Context, req *kmsg.ShareGroupHe
 	r.coordinator = node
 	r.mu.Unlock()
 	return resp, nil
+}
+
+// beginJoin records that a join is about to be sent. It returns false if Close has begun.
+func (r *Receiver) beginJoin() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.closing {
+		r.joining = make(chan struct{})
+	}
+	return !r.closing
+}
+
+// endJoin records that no join is in flight, and that r.epoch has the result of the last one.
+func (r *Receiver) endJoin() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.joining != nil {
+		close(r.joining)
+		r.joining = nil
+	}
 }
 
 // noBroker is the broker ID that means unknown.
@@ -170,7 +194,18 @@ func (r *Receiver) assignLocked(topics []kmsg.ShareGroupHeartbeatResponseAssignm
 const leaveTimeout = 5 * time.Second
 
 // leave leaves the group, and retries temporary errors for up to leaveTimeout.
+// It first waits for a join in flight, because the broker would assign partitions to that member
+// until its session timed out.
 func (r *Receiver) leave(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
+	defer cancel()
+	r.mu.Lock()
+	joining := r.joining
+	r.mu.Unlock()
+	if joining != nil {
+		sleep.Until(ctx, leaveTimeout, joining)
+	}
+
 	r.mu.Lock()
 	joined := r.epoch != 0
 	r.mu.Unlock()
@@ -179,8 +214,6 @@ func (r *Receiver) leave(ctx context.Context) error {
 	}
 	req := kmsg.NewPtrShareGroupHeartbeatRequest()
 	req.GroupID, req.MemberID, req.MemberEpoch = r.sub.Group, r.member, -1
-	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
-	defer cancel()
 	for { // the coordinator may be moving
 		_, err := r.sendToCoordinator(ctx, req)
 		if err == nil || errors.Is(err, kerr.UnknownMemberID) || errors.Is(err, kerr.GroupIDNotFound) {

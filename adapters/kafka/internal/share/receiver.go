@@ -45,6 +45,7 @@ type Receiver struct {
 	mu          sync.Mutex
 	coordinator int32              // broker ID of the group's coordinator, or noBroker
 	epoch       int32              // member epoch; 0: not joined
+	joining     chan struct{}      // closed when the join in flight ends; nil if there is none
 	assigned    map[int32]struct{} // partitions
 	leaders     map[int32]int32    // partition → broker
 	stale       bool               // the leaders must be looked up
