@@ -171,9 +171,13 @@ func (b *Bench) Ensure(ctx context.Context, change func(*broker.Entity)) (broker
 // Create calls Ensure on c. The bench deletes e after the probe, also if Ensure fails, because it
 // may have created a part of e.
 func Create(ctx context.Context, b *Bench, c broker.Conn, e broker.Entity) error {
+	return b.create(ctx, c, e, b.onePartition.Load())
+}
+
+func (b *Bench) create(ctx context.Context, c broker.Conn, e broker.Entity, onePartition bool) error {
 	defer b.Watch(ctx, "Ensure")()
 	b.DeleteLater(e)
-	if err := b.ensurePartitioned(ctx, c, e); err != nil {
+	if err := ensurePartitioned(ctx, c, e, onePartition); err != nil {
 		return err
 	}
 	b.mu.Lock()

@@ -22,6 +22,11 @@ func OnOnePartition(run func(context.Context, *Bench) error) func(context.Contex
 // UseOnePartition is like [OnOnePartition], for the entities that the probe creates from now on.
 func UseOnePartition(b *Bench) { b.onePartition.Store(true) }
 
+// CreateOnOnePartition is like [Create] under [OnOnePartition], for one entity of a probe.
+func CreateOnOnePartition(ctx context.Context, b *Bench, c broker.Conn, e broker.Entity) error {
+	return b.create(ctx, c, e, true)
+}
+
 // Sequence returns n new messages that arrive in order. They share a key, unless one receiver reads
 // them from a single partition. Then their keys differ, so that the receiver can hold several of them
 // even if the subscription is ordered.
@@ -39,8 +44,8 @@ func Sequence(b *Bench, n int) []broker.Message {
 
 // ensurePartitioned calls Ensure, with the partition count that the probe needs. An adapter for a
 // broker without partitions may refuse every count, so a refusal is retried without it.
-func (b *Bench) ensurePartitioned(ctx context.Context, c broker.Conn, e broker.Entity) error {
-	if b.onePartition.Load() && e.Partitions == 0 {
+func ensurePartitioned(ctx context.Context, c broker.Conn, e broker.Entity, onePartition bool) error {
+	if onePartition && e.Partitions == 0 {
 		single := e
 		single.Partitions = 1
 		err := c.Ensure(ctx, single)

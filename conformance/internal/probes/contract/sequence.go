@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/conformance/internal/bench"
 	"github.com/onceline/onceline/internal/sleep"
 )
 
@@ -101,7 +102,7 @@ func (q *sequence) open(warmUp int) {
 	}
 
 	q.through(0, func(c *scenario) {
-		c.ensure(q.entity)
+		q.ensureOn(c)
 		if errors.Is(c.err, broker.ErrUnsupported) || errors.Is(c.err, broker.ErrInvalid) {
 			w.refusesLongLease.Store(true)
 			q.adapts = true
@@ -116,6 +117,16 @@ func (q *sequence) open(warmUp int) {
 	})
 	q.beginRecord(warmUp > 0)
 	w.locked(func() { q.created = w.nowLocked() })
+}
+
+// ensureOn calls Ensure on c's connection. If members compete for messages, the entity has one
+// partition. Otherwise the broker could assign a message to a member that has no Receive in flight.
+func (q *sequence) ensureOn(c *scenario) {
+	if q.entity.Ordered || q.w.Target.Exclusive {
+		c.ensure(q.entity)
+		return
+	}
+	c.must("Ensure", func(ctx context.Context) error { return bench.CreateOnOnePartition(ctx, q.w.Bench, c.conn, q.entity) })
 }
 
 func (q *sequence) beginRecord(hasPast bool) {
@@ -164,7 +175,7 @@ func (q *sequence) step() {
 	case kind < 92:
 		q.reconnect(client)
 	case kind < 94:
-		q.through(client, func(c *scenario) { c.ensure(q.entity) })
+		q.through(client, q.ensureOn)
 		q.log("connection %d calls Ensure again", client+1)
 	case kind < 96:
 		q.closePublisher(client)

@@ -117,7 +117,7 @@ func (q *sequence) recreate(deleter, ensurer int) {
 		q.closePublisher(client)
 	}
 	q.through(deleter, func(c *scenario) { c.deleteTopic(q.entity) })
-	q.through(ensurer, func(c *scenario) { c.ensure(q.entity) })
+	q.through(ensurer, q.ensureOn)
 	q.log("connection %d deletes the entity with its topic, and connection %d calls Ensure", deleter+1, ensurer+1)
 	if errors.Is(q.err, broker.ErrBusy) || errors.Is(q.err, broker.ErrConflict) || errors.Is(q.err, broker.ErrUnsupported) {
 		q.w.refusesRecreation.Store(true)
