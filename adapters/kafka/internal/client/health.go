@@ -32,7 +32,7 @@ func (h healthHook) OnBrokerConnect(b kgo.BrokerMetadata, _ time.Duration, _ net
 func (h healthHook) OnBrokerE2E(b kgo.BrokerMetadata, key int16, e kgo.BrokerE2E) {
 	switch err := e.Err(); {
 	case errors.Is(err, context.DeadlineExceeded): // the caller's deadline; the caller gets the error
-	case wasQueuedOnClosedConnection(e): // if the connection failed, an earlier request has reported that
+	case wasQueuedOnClosedConnection(err): // if the connection failed, an earlier request has reported that
 	case err != nil:
 		h.reportFailure(err, kmsg.NameForKey(key)+" request to", b)
 	case h.contact == nil || h.contact(kmsg.Key(key)):
@@ -41,9 +41,10 @@ func (h healthHook) OnBrokerE2E(b kgo.BrokerMetadata, key int16, e kgo.BrokerE2E
 }
 
 // wasQueuedOnClosedConnection reports whether a request failed only because franz-go had closed its
-// connection, as it does when an earlier fetch is cancelled. franz-go doesn't export that error.
-func wasQueuedOnClosedConnection(e kgo.BrokerE2E) bool {
-	return e.WriteErr != nil && strings.HasPrefix(e.WriteErr.Error(), "the broker connection has died")
+// connection, as it does when an earlier fetch is cancelled. franz-go doesn't export that error, and
+// its releases differ in whether it is a write error or a read error.
+func wasQueuedOnClosedConnection(err error) bool {
+	return err != nil && strings.HasPrefix(err.Error(), "the broker connection has died")
 }
 
 func (h healthHook) reportFailure(err error, what string, b kgo.BrokerMetadata) {
