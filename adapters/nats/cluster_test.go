@@ -32,6 +32,8 @@ func cluster(t *testing.T, change ...func(*server.Options)) []*server.Server {
 		o := &server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, JetStream: true, StoreDir: t.TempDir(), NoLog: true, NoSigs: true,
 			ServerName: fmt.Sprintf("node%d", i), Routes: routes}
 		o.Cluster.Name, o.Cluster.Host, o.Cluster.Port = "cluster", "127.0.0.1", port
+		// With a pool of routes, the API's response can overtake a new stream's subscription to its subjects.
+		o.Cluster.PoolSize = -1
 		for _, c := range change {
 			c(o)
 		}
