@@ -37,6 +37,9 @@ func (r *receiver) Close(ctx context.Context) error {
 	case r.standing != nil:
 		r.unsubscribe()
 		later, standing = r.standing.timeLeft(), true
+	case r.idlePull == nil && r.pull != nil && r.pull.isOpen(): // left by startPull or resumePull
+		r.watchIdle(false)
+		fallthrough
 	case r.idlePull != nil:
 		later = r.idlePull.timeLeft()
 		defer r.unsubscribe() // the pull has ended by then
