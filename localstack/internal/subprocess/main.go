@@ -13,8 +13,9 @@ import (
 	"time"
 )
 
-// childStopTimeout is the timeout for a child's clean stop.
-const childStopTimeout = 30 * time.Second
+// childStopTimeout is the timeout for a child's clean stop. A NATS server takes 10 ms for each
+// consumer, and an ordered group has one consumer per partition.
+const childStopTimeout = 3 * time.Minute
 
 // Broker is what a child process runs.
 type Broker interface {
