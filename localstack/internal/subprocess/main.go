@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// childStopTimeout is the timeout for a child's clean stop. A NATS server takes 10 ms for each
+// childStopTimeout is the timeout for a child's clean stop. A NATS server takes about 10 ms for each
 // consumer, and an ordered group has one consumer per partition.
 const childStopTimeout = 3 * time.Minute
 
