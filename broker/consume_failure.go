@@ -144,7 +144,8 @@ func (c *consumer) firstBlockerLocked(now time.Time) (first *task) {
 			return nil // t may yet succeed alone
 		}
 		isFailing := t.failed && t.state <= delayed
-		if isFailing && t.key != "" && c.limits.CumulativeAcks && !lacksRoom {
+		blocksKey := t.key != "" && (isFailing || !t.firstParked.IsZero()) // also if it is postponed, or its retry runs
+		if blocksKey && c.limits.CumulativeAcks && !lacksRoom {
 			return nil // the log's adapter may be full of t's key, and no other dead letter would free that memory
 		}
 		if !isFailing || !c.policy.allowsProbe(t.key != "", storedAge(&t.d, t.arrived, now), c.limits) {

@@ -42,9 +42,16 @@ func TestHealthyMessagesKeepFlowingAfterAFullRoom(t *testing.T) {
 func TestPausedPartitionsCauseNoProbeOfAKeylessMessage(t *testing.T) {
 	slow.SkipUnderRace(t)
 	m := groupModes[slices.IndexFunc(groupModes, func(m mode) bool { return m.name == "kafka" })]
-	checkProgress(t, m, []string{m.name}, func(uint64) hazards {
-		return hazards{large: true, backlogKeys: 4, oneKeyless: true, outageFrom: 1, outageUntil: 25}
-	}, 0, 1)
+	for name, failKeyed := range map[string]func() error{
+		"the keys fail at once":  nil,
+		"the keys are postponed": func() error { return broker.Postpone(errHandler, time.Minute) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			checkProgress(t, m, []string{m.name}, func(uint64) hazards {
+				return hazards{large: true, backlogKeys: 4, oneKeyless: true, outageFrom: 1, outageUntil: 25, failKeyed: failKeyed}
+			}, 0, 1)
+		})
+	}
 }
 
 // checkBadMessageInShareGroup publishes a bad message, and more healthy ones than a share group

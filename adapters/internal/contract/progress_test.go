@@ -51,6 +51,8 @@ type hazards struct {
 	luckyAt     int  // from this minute of the outage on, one call succeeds; zero if none does
 	burst       bool // bad messages, each with its own key, fill a room of 128 at the start
 	oneKeyless  bool // the only healthy message without a key arrives in the outage's first minute
+
+	failKeyed func() error // if it is set, a failing handler of a keyed message returns its result
 }
 
 func planHazards(seed uint64) hazards {
@@ -110,6 +112,15 @@ func (r *progressRun) minute(n int) time.Time { return r.began.Add(time.Duration
 
 func (r *progressRun) handle(_ context.Context, _ *process, d *broker.Delivery) error {
 	time.Sleep(200 * time.Millisecond) // a stop finds running handlers, and prefetched messages
+	err := r.attempt(d)
+	if err != nil && d.Key != "" && r.failKeyed != nil {
+		return r.failKeyed()
+	}
+	return err
+}
+
+// attempt records a call for d, and returns its result.
+func (r *progressRun) attempt(d *broker.Delivery) error {
 	r.journeysMu.Lock()
 	defer r.journeysMu.Unlock()
 	j, now := r.byID[d.ID], time.Now()
