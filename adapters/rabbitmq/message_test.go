@@ -1,6 +1,7 @@
 package rabbitmq
 
 import (
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -97,7 +98,7 @@ func TestHeadersThatNoFieldHolds(t *testing.T) {
 					{{Key: broker.HeaderCorrelationID, Value: strings.Repeat("c", 300)}, {Key: broker.HeaderContentType, Value: "\xff"}},
 					{{Key: broker.HeaderReplyTo, Value: "amq.rabbitmq.reply-to"}},
 					{{Key: native + "user-id", Value: "somebody else"}},
-					{{Key: native + "expiration", Value: "soon"}, {Key: native + "priority", Value: "256"}, {Key: native + "routing-key", Value: strings.Repeat("k", 300)}},
+					{{Key: native + "priority", Value: "256"}, {Key: native + "routing-key", Value: strings.Repeat("k", 300)}},
 					{{Key: native + "header", Value: "AAAA"}, {Key: native + "group-sequence", Value: "first"}, {Key: native + "message-id", Value: "other"}},
 					{{Key: "a", Value: "many"}, {Key: "b", Value: "1"}, {Key: "c", Value: "{"}, {Key: broker.HeaderTypes, Value: "a=int32&b=other%3Atype&c=rabbitmq%3Atable"}},
 					{{Key: "t", Value: "2024-01-02T03:04:05.000000001Z"}, {Key: broker.HeaderTypes, Value: "t=timestamp"}},
@@ -112,6 +113,45 @@ func TestHeadersThatNoFieldHolds(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestInvalidExpirationIsRefused(t *testing.T) {
+	rabbittest.Run(t, func(t *testing.T, v *rabbittest.Virtual) {
+		raw, c := v.Raw(t), dialVirtual(t, v)
+		declareQueue(t, raw, "in", nil)
+		p := at.OpenPublisher(t, c, "/in")
+		for _, h := range []broker.Header{
+			{Key: native + "expiration", Value: "1s"},
+			{Key: native + "expiration", Value: "315360000001"},
+		} {
+			receipts, _ := p.Publish(t.Context(), broker.Message{ID: "refused", Headers: broker.Headers{h}})
+			if err := receipts[0].Err; !errors.Is(err, broker.ErrInvalid) || !strings.Contains(err.Error(), h.Key) {
+				t.Errorf("%v: got %v, want ErrInvalid with the header's name", h, err)
+			}
+		}
+
+		const sixtyDays = "5184000000" // more than 32 bits
+		at.Publish(t, p, broker.Message{ID: "valid", Headers: broker.Headers{{Key: native + "expiration", Value: sixtyDays}}})
+		d, _, err := raw.Get("in", true)
+		must(t, err)
+		if d.MessageId != "valid" || d.Expiration != sixtyDays {
+			t.Errorf("the queue has %q with the expiration %q, want the valid message with %s", d.MessageId, d.Expiration, sixtyDays)
+		}
+	})
+}
+
+// v0.9.0 has published such headers. A bridge must be able to move its messages.
+func TestDeliveryWithAnInvalidExpirationCanBeForwarded(t *testing.T) {
+	rabbittest.Run(t, func(t *testing.T, v *rabbittest.Virtual) {
+		raw, c := v.Raw(t), dialVirtual(t, v)
+		declareQueue(t, raw, "in", nil)
+		must(t, raw.Publish("", "in", true, false, amqp.Publishing{MessageId: "m", Headers: amqp.Table{native + "expiration": "1s"}}))
+		d := at.ReceiveOne(t, at.OpenReceiver(t, c, "in"))
+		if got := d.Headers.Get(native + "expiration"); got != "1s" {
+			t.Fatalf("the header is %q, want 1s", got)
+		}
+		at.Publish(t, at.OpenPublisher(t, c, "/in"), d.Message)
+	})
 }
 
 func TestHeadersChangedInTransit(t *testing.T) {

@@ -59,9 +59,8 @@ func addProperties(hs broker.Headers, d *amqp.Delivery) broker.Headers {
 	if d.Priority != 0 {
 		hs = driver.AddProperty(hs, headerPriority, strconv.Itoa(int(d.Priority)))
 	}
-	if hs = driver.AddProperty(hs, headerExpiration, d.Expiration); requestedExpiration(hs) != "" {
-		hs = origin.MarkInherited(hs, headerExpiration)
-	}
+	hs = driver.AddProperty(hs, headerExpiration, d.Expiration)
+	hs = origin.MarkInherited(hs, headerExpiration)
 	if d.UserId != "" { // the node has verified it, unlike a header
 		hs, _ = property.Field{Name: "user-id"}.Add(hs, d.UserId)
 	}

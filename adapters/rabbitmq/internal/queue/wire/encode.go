@@ -66,10 +66,11 @@ func (e *Encoder) Encode(m *broker.Message, p *amqp.Publishing) error {
 		return broker.Errorf(broker.ErrTooLarge, nil, "publish %q: the headers take %d bytes encoded, over the limit of %d", m.ID, size, e.room)
 	}
 	*p = amqp.Publishing{Headers: e.table, MessageId: field, Timestamp: m.Time, DeliveryMode: amqp.Persistent, Body: m.Body}
-	if len(m.Headers) > 0 {
-		setProperties(p, m.Headers)
+	if len(m.Headers) == 0 {
+		return nil
 	}
-	return nil
+	setProperties(p, m.Headers)
+	return setExpiration(p, m)
 }
 
 // setProperties sets the AMQP properties for which hs has a header. It skips a
@@ -90,17 +91,24 @@ func setProperties(p *amqp.Publishing, hs broker.Headers) {
 			p.Priority = uint8(n)
 		}
 	}
-	p.Expiration = requestedExpiration(hs)
 }
 
-// requestedExpiration returns the expiration that Publish sets for hs, or "".
-func requestedExpiration(hs broker.Headers) string {
-	if text := origin.Requested(hs, headerExpiration); text != "" && len(text) <= MaxField {
-		if _, err := strconv.ParseUint(text, 10, 32); err == nil {
-			return text
-		}
+// maxExpiration is the longest time to live that RabbitMQ accepts, in milliseconds. It is ten years.
+const maxExpiration = 315_360_000_000
+
+// setExpiration sets the expiration that m requests. It refuses an invalid one, because the message
+// would never expire.
+func setExpiration(p *amqp.Publishing, m *broker.Message) error {
+	text := origin.Requested(m.Headers, headerExpiration)
+	if text == "" {
+		return nil
 	}
-	return ""
+	n, err := strconv.ParseUint(text, 10, 64)
+	if err != nil || n > maxExpiration || len(text) > MaxField {
+		return broker.Errorf(broker.ErrInvalid, nil, "publish %q: header %s is %q, want a number of milliseconds, up to ten years", m.ID, headerExpiration, text)
+	}
+	p.Expiration = text
+	return nil
 }
 
 // MessageIDOf returns a message's message-id property, which must be UTF-8 and fit a short
