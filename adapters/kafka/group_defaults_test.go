@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -207,5 +208,15 @@ func TestRetentionIsUnknownWithoutAPermissionOrDeletion(t *testing.T) {
 		if got := limitsOf(at.OpenReceiver(t, conn, topic+"/g")).Retention; got != 0 {
 			t.Errorf("%s has a retention of %v", topic, got)
 		}
+	}
+}
+
+func TestShareGroupRefusesOrderWithoutBlamingItsDeadLetterTopic(t *testing.T) {
+	t.Parallel()
+	k, _ := cluster(t, 1)
+	err := dial(t, k, shares).Ensure(t.Context(), broker.Entity{Topic: "t", Group: "g", Ordered: true})
+	at.WantErr(t, err, broker.ErrUnsupported)
+	if text := err.Error(); !strings.Contains(text, "keeps no order") || strings.Contains(text, "dead-letter") {
+		t.Errorf("got %q, want order as the only cause", text)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/onceline/onceline/adapters/kafka/internal/entity"
 	"github.com/onceline/onceline/adapters/kafka/internal/wire"
 	"github.com/onceline/onceline/broker"
+	"github.com/onceline/onceline/internal/messaging/hooks"
 )
 
 // Ensure implements broker.Admin. It looks up an entity before creating it, so an existing
@@ -52,6 +53,7 @@ func (c *conn) checkEntity(e broker.Entity) error {
 	unsupported := func(why string) error {
 		return broker.Errorf(broker.ErrUnsupported, nil, "ensure %s: %s", e.Topic, why)
 	}
+	unsupportedWithAnyDefaults := func(why string) error { return hooks.Final(unsupported(why)) }
 	if err := wire.CheckTopic(e.Topic); err != nil {
 		return err
 	}
@@ -74,19 +76,19 @@ func (c *conn) checkEntity(e broker.Entity) error {
 	}
 	switch {
 	case e.Window > 0:
-		return unsupported("Window is set, but Kafka doesn't deduplicate by ID (KAF-F-01); deduplicate in the consumer")
+		return unsupportedWithAnyDefaults("Window is set, but Kafka doesn't deduplicate by ID (KAF-F-01); deduplicate in the consumer")
 	case e.MaxDeliveries > 0 && c.Settings.For(e).DeadLetter == "":
 		return unsupported(client.NeedsDeadLetter)
 	case e.Lease > 0 && !c.Settings.Share:
-		return unsupported("Lease is set, but a consumer group has no leases; use mode=share, or session= to limit how long a dead member keeps its partitions")
+		return unsupportedWithAnyDefaults("Lease is set, but a consumer group has no leases; use mode=share, or session= to limit how long a dead member keeps its partitions")
 	case e.Lease%time.Millisecond != 0:
-		return unsupported("Lease must be whole milliseconds")
+		return unsupportedWithAnyDefaults("Lease must be whole milliseconds")
 	case e.Ordered && c.Settings.Share:
-		return unsupported("Ordered is set, but a share group keeps no order (KAF-F-51); use a consumer group")
+		return unsupportedWithAnyDefaults("Ordered is set, but a share group keeps no order (KAF-F-51); use a consumer group")
 	case e.MaxDeliveries > wire.MaxShareDeliveries && c.Settings.Share:
 		return unsupported("MaxDeliveries is too high: a share group delivers at most 25 times (KAF-F-42)")
 	case e.MaxBody > wire.MaxBatch-wire.BatchOverhead:
-		return unsupported("MaxBody is too high: a batch can't exceed 1 GiB")
+		return unsupportedWithAnyDefaults("MaxBody is too high: a batch can't exceed 1 GiB")
 	}
 	return nil
 }
